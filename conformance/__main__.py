@@ -7,6 +7,7 @@ import os
 import secrets
 import sys
 import time
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -14,7 +15,14 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from conformance.compatibility import render_page
-from conformance.configuration import KMS_KEY_IDS, account_sets, required_users
+from conformance.configuration import (
+    KMS_KEY_IDS,
+    account_sets,
+    required_users,
+    single_account_set,
+    with_owner_details,
+)
+from conformance.errors import ResultsError, SuiteError
 from conformance.execution import RunOptions, run_tests
 from conformance.expectations import (
     check_run,
@@ -23,14 +31,17 @@ from conformance.expectations import (
     remove_passing_tests,
     to_toml,
 )
-from conformance.presentation import comparison_report, report_files, score_lines
-from conformance.results import Run, read_run
+from conformance.prerequisites import needs_dedicated_accounts, needs_test_server
+from conformance.presentation import breakdown, comparison_report, report_files, score_lines
+from conformance.results import FILE_NAME, Run, read_run
 from conformance.selection import Selection, selected_tests
 from conformance.suite import COMMIT, cached_suite, prepare_suite
-from rucket_platform.command_line import ExitCode, positive_int, run_command
+from conformance.verdict import run_verdict
+from rucket_platform.command_line import positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
+from rucket_platform.targets.capabilities import Capability, probe
 from rucket_platform.targets.selection import add_options, selected_target
 from rucket_platform.tools.progress import Progress
 
@@ -38,8 +49,10 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from conformance.expectations import GateResult
+    from conformance.selection import ListedTest
 
 _DEFAULT_REPORT = Path("dist/conformance")
+_DEFAULT_COMPARISON = Path("dist/conformance-comparison")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -50,6 +63,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace) -> int:
     source = options.suite or cached_suite()
     if not source:
+        if not options.allow_skips:
+            raise SuiteError(
+                "conformance was not tested, because no suite is cached. Pass --suite "
+                "https://github.com/ceph/s3-tests, or the path of a checkout."
+            )
         # Make the skip obvious, so that a green pipeline is not mistaken for a passing suite.
         print(
             "SKIPPED: conformance was not tested because no suite was given. Pass --suite with a "
@@ -58,7 +76,8 @@ def _run(options: argparse.Namespace) -> int:
         return 0
     console = Console(stderr=True)
     progress = Progress(console)
-    check_folder(options.report)
+    check_folder(options.report, (options.expectations, options.previous, *options.trend))
+    tests = _chosen_tests(options)
     expectations = read_expectations(options.expectations) if options.expectations else None
     previous = read_run(options.previous) if options.previous else None
     trend = [read_run(path) for path in options.trend]
@@ -68,10 +87,6 @@ def _run(options: argparse.Namespace) -> int:
             f"the s3-tests checkout is at commit {suite.commit[:12]}, but Rucket's test lists "
             f"are based on commit {COMMIT}"
         )
-    tests = selected_tests(options.select)
-    if options.match:
-        tests = tuple(test for test in tests if options.match in test.node_id)
-    tests = tests[:: options.every]
     run_options = RunOptions(options.workers, options.test_timeout_s, options.lifecycle_day_s)
     started = datetime.now(UTC).isoformat(timespec="seconds")
     started_s = time.monotonic()
@@ -85,8 +100,12 @@ def _run(options: argparse.Namespace) -> int:
         "storage.lifecycle": {"day_s": options.lifecycle_day_s, "interval_s": 1},
     }
     users = required_users(options.workers)
-    with selected_target(options, progress, settings=settings, users=users) as target:
-        account_sets(target.accounts)
+    with selected_target(options, progress, settings=settings, users=users) as server:
+        target = with_owner_details(server)
+        if options.single_account:
+            target = replace(target, accounts=single_account_set(target.accounts[0]))
+        main_account = account_sets(target.accounts)[0]["main"]
+        findings = tuple(probe(target.connection(main_account), Capability, progress).values())
         title = f"{len(tests)} tests against {target.name}"
         with progress.step(title, typical_duration=_estimated_duration(len(tests))) as show_status:
             results = run_tests(
@@ -101,13 +120,32 @@ def _run(options: argparse.Namespace) -> int:
             )
         name = target.name
     duration_s = round(time.monotonic() - started_s, 1)
-    run = Run(name, options.select, suite.commit, started, duration_s, results)
+    run = Run(
+        name, options.select, suite.commit, started, duration_s, results, target.product, findings
+    )
     gate_result = check_run(run, expectations) if expectations is not None else None
     # Print the result first, in case writing the report fails.
-    exit_code = _print_result(run, gate_result)
-    write_folder(options.report, report_files(run, gate_result, previous, trend))
+    exit_code = _print_result(run, gate_result, allow_skips=options.allow_skips)
+    files = report_files(run, gate_result, previous, trend, allow_skips=options.allow_skips)
+    write_folder(options.report, files)
     progress.log(f"report: {options.report / 'index.html'}")
     return exit_code
+
+
+def _chosen_tests(options: argparse.Namespace) -> list[ListedTest]:
+    tests = [
+        test
+        for test in selected_tests(options.select)
+        if (options.match or "") in test.node_id
+        and not (options.stock_settings and needs_test_server(test))
+        and not (options.single_account and needs_dedicated_accounts(test))
+    ]
+    if not tests:
+        raise SuiteError(
+            f"the options select no test of {options.select}. --match takes one part of a test's "
+            "name, not an expression, and --stock-settings and --single-account omit tests."
+        )
+    return tests[:: options.every]
 
 
 def _estimated_duration(count: int) -> str:
@@ -115,7 +153,10 @@ def _estimated_duration(count: int) -> str:
     return f"{max(1, round(count / 74))} min"
 
 
-def _print_result(run: Run, gate_result: GateResult | None) -> int:
+def _print_result(run: Run, gate_result: GateResult | None, *, allow_skips: bool) -> int:
+    for finding in run.findings:
+        if not finding.works:
+            print(finding)
     if gate_result is not None:
         for name in gate_result.regressions:
             print(f"regression: {name}: {run.by_id[name].cause}")
@@ -125,25 +166,30 @@ def _print_result(run: Run, gate_result: GateResult | None) -> int:
                 f"unexpected pass: {name}. Run `{runner} settle` to remove the test from the "
                 "known failures."
             )
+    print(f"{run.product}: {breakdown(run)}")
     for line in score_lines(run):
         print(line)
-    if gate_result is None:
-        return 0
-    print("regression check: passed" if gate_result.passed else "regression check: failed")
-    return 0 if gate_result.passed else ExitCode.FAILED
+    verdict = run_verdict(run, gate_result, allow_skips=allow_skips)
+    if gate_result is not None:
+        print(f"regression check: {verdict.label.lower()}")
+    if verdict.exit_code:
+        print(verdict.sentence)
+    return verdict.exit_code
 
 
 def _compare(options: argparse.Namespace) -> int:
     first, second = read_run(options.first), read_run(options.second)
-    report = comparison_report(first, second)
-    write_folder(options.report, {"index.html": html(report)})
+    report = comparison_report(first, second, allow_skips=options.allow_skips)
+    write_folder(options.report, {"index.html": html(report)}, (options.first, options.second))
     print(report.verdict.sentence)
     print(f"report: {options.report / 'index.html'}")
-    return 0 if report.verdict.passed else ExitCode.FAILED
+    return report.verdict.exit_code
 
 
 def _settle(options: argparse.Namespace) -> int:
     run = read_run(options.results)
+    if not any(result.has_passed for result in run.results):
+        raise ResultsError(f"no test passed in {options.results}, so it cannot serve as a baseline")
     path: Path = options.expectations
     if path.exists():
         before = read_expectations(path)
@@ -159,6 +205,9 @@ def _write_page(options: argparse.Namespace) -> int:
     expectations = read_expectations(options.expectations) if options.expectations else None
     over_tls = read_run(options.over_tls) if options.over_tls else None
     text = render_page(read_run(options.results), expectations, over_tls)
+    for path in filter(None, (options.results, options.expectations, options.over_tls)):
+        if options.output.resolve() in {path.resolve(), path.resolve() / FILE_NAME}:
+            raise ResultsError(f"--output would replace the input {path}. Choose another file.")
     options.output.write_text(text, encoding="utf-8")
     print(f"wrote {options.output}")
     return 0
@@ -234,6 +283,17 @@ def _parser() -> argparse.ArgumentParser:
             "match its storage.lifecycle.day_s setting"
         ),
     )
+    run.add_argument(
+        "--single-account",
+        action="store_true",
+        help="use only the first account, and omit the tests that need other accounts",
+    )
+    run.add_argument(
+        "--stock-settings",
+        action="store_true",
+        help="omit the tests that need encryption keys, short lifecycle days, additional storage "
+        "classes or fixed bucket names",
+    )
     add_options(run)
     cached = commands.add_parser("cached-suite", help="print the path of the cached suite")
     cached.set_defaults(run=_print_cached_suite)
@@ -241,7 +301,13 @@ def _parser() -> argparse.ArgumentParser:
     compare.set_defaults(run=_compare)
     compare.add_argument("first", type=Path)
     compare.add_argument("second", type=Path)
-    compare.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_REPORT)
+    compare.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_COMPARISON)
+    for command in (run, compare):
+        command.add_argument(
+            "--allow-skips",
+            action="store_true",
+            help="do not exit with 2 if some of the requested tests did not run",
+        )
     settle_ = commands.add_parser(
         "settle", help="remove tests that now pass from the file of known failures"
     )

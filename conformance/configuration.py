@@ -7,9 +7,15 @@ from __future__ import annotations
 
 import configparser
 import io
+from contextlib import closing, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from botocore.exceptions import BotoCoreError, ClientError
+
+from conformance.recorder import WITHHELD_KEY
+from rucket_platform.clients.s3 import s3_client
 from rucket_platform.errors import TargetError
 from rucket_platform.invocation import command
 from rucket_platform.targets.local_server import UserSpec
@@ -70,9 +76,34 @@ def account_sets(accounts: Iterable[Account]) -> tuple[Mapping[str, Account], ..
         raise TargetError(
             f"the suite needs six separate accounts ({', '.join(ROLES)}), but these accounts are "
             f"missing: {', '.join(missing)}. Add them to the --users file. For a deployed stack, "
-            f"add them to the region's `users` and run `{command('up')}`."
+            f"add them to the region's `users` and run `{command('up')}`. Alternatively, pass "
+            "--single-account to run only the tests that need one account."
         )
     return tuple(sets)
+
+
+def single_account_set(account: Account) -> tuple[Account, ...]:
+    """Assign all roles to one account."""
+    return tuple(replace(account, name=role) for role in ROLES)
+
+
+def with_owner_details(target: Target) -> Target:
+    """Fill in missing canonical IDs and display names, which ACL tests compare with responses."""
+    accounts = list(target.accounts)
+    for number, account in enumerate(accounts):
+        if account.canonical_id and account.display_name:
+            continue
+        with (
+            suppress(BotoCoreError, ClientError),
+            closing(s3_client(target.connection(account))) as client,
+        ):
+            owner = client.list_buckets().get("Owner", {})
+            accounts[number] = replace(
+                account,
+                canonical_id=account.canonical_id or owner.get("ID", ""),
+                display_name=account.display_name or owner.get("DisplayName", ""),
+            )
+    return replace(target, accounts=tuple(accounts))
 
 
 def configuration_text(
@@ -115,6 +146,10 @@ def configuration_text(
             "display_name": account.display_name or account.name,
             "email": account.email or f"{account.name}@example.com",
         }
+    if accounts["iam"].access_key_id == accounts["main"].access_key_id:
+        # After every test, the suite deletes all roles and OIDC providers of this account.
+        parser["iam"]["access_key"] = WITHHELD_KEY
+        parser["iam"]["secret_key"] = WITHHELD_KEY
     parser["s3 tenant"]["tenant"] = "testx"
     parser["s3 main"].update(
         {

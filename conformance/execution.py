@@ -25,11 +25,13 @@ from typing import IO, TYPE_CHECKING
 from conformance.configuration import account_sets, configuration_text
 from conformance.errors import SuiteError
 from conformance.iam_accounts import iam_accounts
+from conformance.prerequisites import needs_permanent_key
 from conformance.recorder import PLAN_VARIABLE
 from conformance.results import Result, collect
 from conformance.selection import Selection
 from rucket_platform.child_process import child_process
 from rucket_platform.clients.ca_certificates import ca_file_for
+from rucket_platform.reports.content import Outcome
 from rucket_platform.targets.cleanup import remove_buckets
 from rucket_platform.targets.reachability import connection_problem
 
@@ -100,12 +102,19 @@ def run_tests(
         TargetError: The target lacks the required accounts.
     """
     sets = account_sets(target.accounts)
+    has_token = any(account.session_token for account in target.accounts)
+    skipped = {
+        test.node_id: Result(test.node_id, Outcome.SKIPPED, 0, "the test needs a permanent key")
+        for test in tests
+        if has_token and needs_permanent_key(test)
+    }
+    runnable = [test for test in tests if test.node_id not in skipped]
     lines: list[str] = []
     with (
         _temporary_bucket_prefix(target, sets, progress) as bucket_prefix,
         tempfile.TemporaryDirectory(prefix="rucket-conformance-") as name,
     ):
-        for number, test_pass in enumerate(_passes(tests, options.worker_count, len(sets))):
+        for number, test_pass in enumerate(_passes(runnable, options.worker_count, len(sets))):
             folder = Path(name) / str(number)
             folder.mkdir()
             with ExitStack() as stack:
@@ -122,7 +131,7 @@ def run_tests(
         if reason := connection_problem(target):
             # Otherwise, connection errors would be reported as S3 incompatibilities.
             raise SuiteError(f"the server became unreachable during the run: {reason}")
-    return collect(lines, tests)
+    return tuple(skipped.get(result.node_id, result) for result in collect(lines, tests))
 
 
 @contextmanager
@@ -140,7 +149,8 @@ def _temporary_bucket_prefix(
             for account in account_set.values()
         }
         connections = [target.connection(account) for account in accounts.values()]
-        remove_buckets(connections, prefix, progress)
+        # Two tests of bucket names put a character before the prefix.
+        remove_buckets(connections, (prefix, f"a{prefix}", f"0{prefix}"), progress)
 
 
 def _passes(tests: Sequence[ListedTest], worker_count: int, set_count: int) -> list[_Pass]:
@@ -179,6 +189,8 @@ def _tally(lines: Sequence[str], tests: Sequence[ListedTest]) -> tuple[int, int]
     outcomes: dict[str, str] = {}
     for line in lines:
         entry = json.loads(line)
+        if entry["when"] == "teardown":
+            continue
         node_id = entry["node_id"]
         name = node_id if node_id in listed else node_id.partition("[")[0]
         before = outcomes.get(name, "passed")
@@ -245,6 +257,11 @@ class _PassRun:
             names.append(str(path))
         plan = {
             "conf_files": names,
+            "tokens": {
+                account.access_key_id: account.session_token
+                for account in self._target.accounts
+                if account.session_token
+            },
             "node_ids": [test.node_id for test in test_pass.tests],
             "bucket_prefix": self._bucket_prefix,
             "results": str(self._results),
@@ -284,11 +301,15 @@ class _PassRun:
         inherited = {
             name: value
             for name, value in os.environ.items()
-            if not name.startswith(("AWS_", "PYTEST_", "PYTHON", "S3TEST")) and "proxy" not in name
+            if not name.startswith(("AWS_", "PYTEST_", "PYTHON", "S3TEST"))
+            and "proxy" not in name.lower()
         }
         return {
             **inherited,
             "AWS_EC2_METADATA_DISABLED": "true",
+            "AWS_DEFAULT_REGION": self._target.s3_region,
+            "AWS_CONFIG_FILE": os.devnull,
+            "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
             "PYTHONPATH": os.pathsep.join([str(self._folder), str(self._suite.directory)]),
             "PYTHONDONTWRITEBYTECODE": "1",
             PLAN_VARIABLE: str(self._folder / "plan.json"),

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from conformance.comparison import compare
 from conformance.features import by_feature, feature_of
 from conformance.results import FILE_NAME, count_causes, to_json
 from conformance.selection import Selection, listed_tests
+from conformance.verdict import comparison_verdict, run_verdict
 from rucket_platform.reports.content import (
     Case,
     Chart,
     Facts,
     Log,
+    Outcome,
     Report,
     Section,
     Series,
@@ -23,6 +27,7 @@ from rucket_platform.reports.content import (
 )
 from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import html
+from rucket_platform.targets.capabilities import capability_table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -33,6 +38,11 @@ if TYPE_CHECKING:
 
 _CAUSES_SHOWN = 25
 _LOGS_SHOWN = 60
+_CAUSE_TITLES = {
+    "wrong": "Wrong: the suite expected another response",
+    "not supported": "Not supported: the server said that it lacks the feature",
+    "not run": "Not run",
+}
 
 
 def score_lines(run: Run) -> list[str]:
@@ -42,11 +52,26 @@ def score_lines(run: Run) -> list[str]:
         score = run.score(selection, listed_tests())
         if score is not None:
             lines.append(f"{selection} {score[0]} of {score[1]}")
-    return lines or [f"{_passed_count(run)} of {len(run.results)} selected tests"]
+    return lines or [f"{_passed_count(run)} of {len(run.results)} selected tests passed"]
+
+
+def breakdown(run: Run) -> str:
+    """Count the tests of each category, and the cleanup failures."""
+    counts = Counter(result.category for result in run.results)
+    categories = ("passed", "not supported", "wrong", "not run")
+    text = ", ".join(f"{counts[category]} {category}" for category in categories)
+    if unclean := sum(bool(result.cleanup) for result in run.results):
+        text += f". The suite's own cleanup failed after {unclean} of the tests"
+    return text
 
 
 def report_files(
-    run: Run, gate_result: GateResult | None, previous: Run | None, trend: Sequence[Run]
+    run: Run,
+    gate_result: GateResult | None,
+    previous: Run | None,
+    trend: Sequence[Run],
+    *,
+    allow_skips: bool = False,
 ) -> dict[str, str | bytes]:
     """Return the report's files by name.
 
@@ -55,36 +80,43 @@ def report_files(
         gate_result: The result of the regression gate, if it was used.
         previous: A run to compare with.
         trend: Earlier runs, oldest first.
+        allow_skips: Whether the run may pass although some tests did not run.
     """
+    verdict = run_verdict(run, gate_result, allow_skips=allow_skips)
+    cases = [
+        Case(
+            suite=result.node_id.partition("::")[0],
+            name=result.node_id.rpartition("::")[2],
+            outcome=result.outcome,
+            duration_s=result.duration_s,
+            message=result.cause,
+            detail=result.detail,
+        )
+        for result in run.results
+    ]
+    if verdict.exit_code:  # Skips and unexpected passes would otherwise look like a success.
+        outcome = Outcome.ERROR if verdict.is_incomplete else Outcome.FAILED
+        cases.append(Case("conformance", "verdict", outcome, 0, verdict.sentence))
     return {
-        "index.html": html(_report(run, gate_result, previous, trend)),
+        "index.html": html(_report(run, verdict, gate_result, previous, trend)),
         FILE_NAME: to_json(run),
-        "junit.xml": junit_xml(
-            Case(
-                suite=result.node_id.partition("::")[0],
-                name=result.node_id.rpartition("::")[2],
-                outcome=result.outcome,
-                duration_s=result.duration_s,
-                message=result.cause,
-                detail=result.detail,
-            )
-            for result in run.results
-        ),
+        "junit.xml": junit_xml(cases),
     }
 
 
-def comparison_report(first: Run, second: Run) -> Report:
+def comparison_report(first: Run, second: Run, *, allow_skips: bool = False) -> Report:
     """Build a report that compares two runs of the same server or of different servers."""
+    verdict = comparison_verdict(first, second, allow_skips=allow_skips)
+    sentence = f"{_comparison_sentence(first, second)} {verdict.sentence}"
+    if first.suite_commit != second.suite_commit:
+        sentence += " The runs used different commits of the suite."
     return Report(
         title=f"S3 conformance: {first.target} and {second.target}",
-        verdict=Verdict(
-            passed=not compare(first, second).newly_failing,
-            sentence=_comparison_sentence(first, second),
-        ),
+        verdict=replace(verdict, sentence=sentence),
         about=Facts(
-            (
-                ("first", f"{first.target}, {first.started}"),
-                ("second", f"{second.target}, {second.started}"),
+            tuple(
+                (name, ", ".join(filter(None, (run.target, run.product, run.started))))
+                for name, run in (("first", first), ("second", second))
             )
         ),
         sections=(Section("Differences", _difference_blocks(first, second)),),
@@ -103,9 +135,17 @@ def _passed_count(run: Run) -> int:
 
 
 def _report(
-    run: Run, gate_result: GateResult | None, previous: Run | None, trend: Sequence[Run]
+    run: Run,
+    verdict: Verdict,
+    gate_result: GateResult | None,
+    previous: Run | None,
+    trend: Sequence[Run],
 ) -> Report:
     sections = [_overview(run), _causes(run)]
+    if run.findings:
+        table = capability_table({finding.capability: finding for finding in run.findings})
+        sections.insert(0, Section("Capabilities", (table,)))
+    scores = "; ".join(score_lines(run))
     if gate_result is not None:
         sections.insert(0, _gate(gate_result))
     if previous is not None:
@@ -116,9 +156,11 @@ def _report(
     sections += [_all_tests(run), _logs(run)]
     return Report(
         title=f"S3 conformance of {run.target}",
-        verdict=_verdict(run, gate_result),
+        verdict=replace(verdict, sentence=f"{scores}. {verdict.sentence}"),
         about=Facts(
             (
+                ("server", run.product or None),
+                ("tests", breakdown(run)),
                 ("suite", f"ceph/s3-tests {run.suite_commit[:12]}"),
                 ("selection", run.selection.value),
                 ("started", run.started),
@@ -126,19 +168,6 @@ def _report(
             )
         ),
         sections=tuple(sections),
-    )
-
-
-def _verdict(run: Run, gate_result: GateResult | None) -> Verdict:
-    scores = "; ".join(score_lines(run))
-    if gate_result is None:
-        return Verdict(passed=None, sentence=f"{scores}. No expectations file was given.")
-    if gate_result.passed:
-        return Verdict(passed=True, sentence=f"{scores}. All failures are expected.")
-    return Verdict(
-        passed=False,
-        sentence=f"{scores}. There are {len(gate_result.regressions)} regressions and "
-        f"{len(gate_result.unexpected_passes)} unexpected passes.",
     )
 
 
@@ -181,16 +210,20 @@ def _overview(run: Run) -> Section:
 
 
 def _causes(run: Run) -> Section:
-    causes = count_causes(run.results)
-    if not causes:
-        return Section("Causes of failures", (Text("No test failed."),))
     columns = ("cause", "tests", "example")
-    table = Table("", columns, tuple(causes[:_CAUSES_SHOWN]))
-    remaining = causes[_CAUSES_SHOWN:]
-    blocks: tuple[Block, ...] = (table,)
-    if remaining:
-        blocks += (Table("Other causes", columns, tuple(remaining), is_long=True),)
-    return Section("Causes of failures", blocks)
+    blocks: list[Block] = []
+    for category, title in _CAUSE_TITLES.items():
+        causes = count_causes(result for result in run.results if result.category == category)
+        if causes:
+            blocks.append(Table(title, columns, tuple(causes[:_CAUSES_SHOWN])))
+        if remaining := causes[_CAUSES_SHOWN:]:
+            blocks.append(Table("Other causes", columns, tuple(remaining), is_long=True))
+    if not blocks:
+        blocks.append(Text("No test failed."))
+    if unclean := Counter(result.cleanup for result in run.results if result.cleanup):
+        title = "Cleanup failures, which do not affect the score"
+        blocks.append(Table(title, columns[:2], tuple(unclean.most_common())))
+    return Section("Causes of failures", tuple(blocks))
 
 
 def _logs(run: Run) -> Section:
@@ -258,7 +291,7 @@ def _trend(runs: Sequence[Run]) -> Section:
 
 def _all_tests(run: Run) -> Section:
     rows = tuple(
-        (result.node_id.rpartition("::")[2], result.outcome.value, result.duration_s, result.cause)
+        (result.node_id.rpartition("::")[2], result.category, result.duration_s, result.cause)
         for result in run.results
     )
     failed = frozenset(number for number, result in enumerate(run.results) if not result.has_passed)

@@ -1,9 +1,10 @@
 """A pytest plugin that selects tests and records their results.
 
-The plugin runs in the suite's environment, so it may import only the standard library and pytest.
-It reads these fields from `plan.json`:
+The plugin runs in the suite's environment, so it may import only the standard library and the
+suite's dependencies. It reads these fields from `plan.json`:
 
     conf_files     an s3tests.conf for each set of accounts (worker N uses file N)
+    tokens         the session token of each temporary access key
     node_ids       the tests to run (an ID without parameters selects all its variants)
     bucket_prefix  the prefix of all buckets, in which each worker fills in "{random}"
     results        the file to which each result is immediately appended as a JSON line
@@ -23,11 +24,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from botocore.session import Session
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
 PLAN_VARIABLE = "RUCKET_CONFORMANCE_PLAN"
+WITHHELD_KEY = "withheld"
+"""Replaces the key of an account that the suite must not use."""
 _DETAIL_LENGTH_MAX = 6000
 _PREFIX_LENGTH_MAX = 30
 
@@ -41,6 +45,22 @@ def pytest_configure() -> None:
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0")
     conf_files = _plan()["conf_files"]
     os.environ["S3TEST_CONF"] = conf_files[int(worker.removeprefix("gw")) % len(conf_files)]
+    _adapt_clients(_plan()["tokens"])
+
+
+def _adapt_clients(tokens: dict[str, str]) -> None:
+    """Add session tokens to the suite's clients, because s3tests.conf has no setting for them."""
+    create_client = Session.create_client
+
+    def create(session: Session, *arguments: Any, **options: Any) -> Any:
+        key = options.get("aws_access_key_id")
+        if key == WITHHELD_KEY:
+            raise RuntimeError("the test needs a separate `iam` account")
+        if key in tokens:
+            options["aws_session_token"] = tokens[key]
+        return create_client(session, *arguments, **options)
+
+    pytest.MonkeyPatch().setattr(Session, "create_client", create)
 
 
 @pytest.hookimpl(trylast=True)

@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from conformance.errors import ResultsError
 from conformance.selection import ListedTest, Selection
+from rucket_platform.errors import UnreadableFile
 from rucket_platform.reports.content import Outcome
+from rucket_platform.settings_file.text_file import read_text
+from rucket_platform.targets.capabilities import Capability, Finding, Support, is_not_supported
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -34,6 +37,7 @@ class Result:
     Attributes:
         cause: A one-line reason why the test did not pass.
         detail: The end of pytest's failure output.
+        cleanup: Why the suite could not clean up after the test. It does not affect the outcome.
     """
 
     node_id: str
@@ -41,11 +45,26 @@ class Result:
     duration_s: float
     cause: str = ""
     detail: str = ""
+    cleanup: str = ""
 
     @property
     def has_passed(self) -> bool:
         """Whether the test passed. A skipped test does not count as passed."""
         return self.outcome is Outcome.PASSED
+
+    @property
+    def has_run(self) -> bool:
+        """Whether the test itself ran, as opposed to being skipped or failing during its set-up."""
+        return self.outcome in {Outcome.PASSED, Outcome.FAILED}
+
+    @property
+    def category(self) -> str:
+        """`passed`, `wrong`, `not run`, or `not supported` if the server said so."""
+        if self.outcome is not Outcome.FAILED:
+            return "passed" if self.has_passed else _NOT_RUN
+        returned = self.cause.partition(" instead of ")[0]
+        refused = any(map(is_not_supported, re.findall(r"\w+", returned)))
+        return Support.NOT_SUPPORTED if refused else Support.WRONG
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +74,8 @@ class Run:
     Attributes:
         suite_commit: The commit of s3-tests that was used.
         started: The start time in ISO 8601 format (UTC).
+        product: The server's product and version.
+        findings: The results of the capability probe.
     """
 
     target: str
@@ -63,6 +84,8 @@ class Run:
     started: str
     duration_s: float
     results: tuple[Result, ...]
+    product: str = ""
+    findings: tuple[Finding, ...] = ()
 
     @property
     def by_id(self) -> Mapping[str, Result]:
@@ -91,6 +114,14 @@ def collect(lines: Iterable[str], tests: Sequence[ListedTest]) -> tuple[Result, 
 
 
 def _result(node_id: str, entries: list[dict[str, Any]]) -> Result:
+    result = _outcome(node_id, [entry for entry in entries if entry["when"] != "teardown"])
+    for entry in entries:
+        if entry["when"] == "teardown" and entry["outcome"] == "failed":
+            return replace(result, cleanup=cause_of(entry["detail"]))
+    return result
+
+
+def _outcome(node_id: str, entries: list[dict[str, Any]]) -> Result:
     duration_s = round(sum(entry["duration_s"] for entry in entries), 3)
     if not entries:
         return Result(node_id, Outcome.ERROR, 0, _NOT_RUN)
@@ -118,7 +149,10 @@ def cause_of(detail: str) -> str:
     raised = _RAISED.findall(detail)
     first = raised[0] if raised else (detail.strip().splitlines() or ["no output"])[-1]
     if match := _STATUS.match(first.strip()):
-        return f"returned {match[1]} instead of {match[2]}"
+        actual, expected = match[1], match[2]
+        if re.search(rf"^>\s+assert {actual} ==", detail, re.MULTILINE):
+            actual, expected = expected, actual
+        return f"returned {actual} instead of {expected}"
     if _NOT_RAISED in first:
         return "succeeded, but an error was expected"
     return first.strip()[:_CAUSE_LENGTH_MAX]
@@ -147,7 +181,7 @@ def read_run(path: Path) -> Run:
     """
     file = path / FILE_NAME if path.is_dir() else path
     try:
-        content = json.loads(file.read_text(encoding="utf-8"))
+        content = json.loads(read_text(file))
         if content.pop("format_version") != FORMAT_VERSION:
             raise ResultsError(
                 f"{file} was written by another version of this test harness. Run the suite again."
@@ -157,8 +191,12 @@ def read_run(path: Path) -> Run:
             for entry in content.pop("results")
         )
         selection = Selection(content.pop("selection"))
-        return Run(selection=selection, results=results, **content)
-    except OSError as error:
+        findings = tuple(
+            Finding(Capability(entry["capability"]), Support(entry["support"]), entry["detail"])
+            for entry in content.pop("findings", ())
+        )
+        return Run(selection=selection, results=results, findings=findings, **content)
+    except UnreadableFile as error:
         raise ResultsError(f"there are no results in {path}: {error}") from error
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise ResultsError(f"{file} is not a valid results file: {error}") from error

@@ -141,6 +141,11 @@ class Verdict:
             return "Incomplete"
         return "Passed" if self.passed else "Measured"
 
+    @property
+    def exit_code(self) -> int:
+        """1 for a failure, 2 if requested work did not run, and otherwise 0."""
+        return 1 if self.passed is False else 2 if self.is_incomplete else 0
+
 
 @dataclass(frozen=True, slots=True)
 class Report:

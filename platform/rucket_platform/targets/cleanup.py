@@ -24,7 +24,9 @@ def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> No
         progress.log(f"a test bucket was left behind on {connection.endpoint}: {reason}")
 
 
-def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Progress) -> None:
+def remove_buckets(
+    connections: Iterable[Connection], prefix: str | tuple[str, ...], progress: Progress
+) -> None:
     """In each of the given accounts, delete all buckets whose names start with `prefix`."""
     reasons: dict[str, str] = {}
     for connection in connections:

@@ -39,8 +39,8 @@ class _DeleteFailure(NamedTuple):
     reason: str
 
 
-def empty_bucket(client: S3Client, bucket: str) -> None:
-    """Delete all contents of a bucket, bypassing governance retention if necessary.
+def empty_bucket(client: S3Client, bucket: str, prefix: str = "") -> None:
+    """Delete a bucket's contents under `prefix`, bypassing governance retention if necessary.
 
     Raises:
         ResourceRefused: A version could not be deleted. The message names the key and says what
@@ -48,14 +48,17 @@ def empty_bucket(client: S3Client, bucket: str) -> None:
         ClientError: The server refused some other request, such as a listing.
     """
     failures: list[_DeleteFailure] = []
-    for page in _version_pages(client, bucket):
+    scope = {"Prefix": prefix} if prefix else {}
+    for listed in _version_pages(client, bucket, scope):
+        # A server that ignores the prefix must not cause the deletion of other objects.
+        page = [entry for entry in listed if entry["Key"].startswith(prefix)]
         batch = [entry for entry in page if _INVALID_XML_CHARACTER.search(entry["Key"]) is None]
         if batch:
             failures += _delete_batch(client, bucket, batch)
         for entry in page:
             if entry not in batch:
                 failures += _delete_one(client, bucket, entry)
-    _abort_uploads(client, bucket)
+    _abort_uploads(client, bucket, scope)
     if failures:
         count = f"{len(failures)} version{'s' if len(failures) > 1 else ''}"
         first = failures[0]
@@ -117,20 +120,24 @@ def _describe_lock(client: S3Client, bucket: str, version: Any) -> str:
     return f"the object is locked in {mode} mode until {until:%Y-%m-%d}" if mode else ""
 
 
-def _abort_uploads(client: S3Client, bucket: str) -> None:
+def _abort_uploads(client: S3Client, bucket: str, scope: dict[str, str]) -> None:
     # SDKs URL-encode and decode keys automatically only in object listings.
-    for page in pages_of(client, "list_multipart_uploads", Bucket=bucket, EncodingType="url"):
+    for page in pages_of(
+        client, "list_multipart_uploads", Bucket=bucket, EncodingType="url", **scope
+    ):
         decode = unquote_plus if page.get("EncodingType") == "url" else str
         for upload in page.get("Uploads", []):
-            client.abort_multipart_upload(
-                Bucket=bucket, Key=decode(upload["Key"]), UploadId=upload["UploadId"]
-            )
+            key = decode(upload["Key"])
+            if key.startswith(scope.get("Prefix", "")):
+                client.abort_multipart_upload(Bucket=bucket, Key=key, UploadId=upload["UploadId"])
 
 
-def _version_pages(client: S3Client, bucket: str) -> Iterator[list[ObjectIdentifierTypeDef]]:
+def _version_pages(
+    client: S3Client, bucket: str, scope: dict[str, str]
+) -> Iterator[list[ObjectIdentifierTypeDef]]:
     """Yield pages of versions and delete markers, or of objects if the server lacks versioning."""
     try:
-        for listed in pages_of(client, "list_object_versions", Bucket=bucket):
+        for listed in pages_of(client, "list_object_versions", Bucket=bucket, **scope):
             page: list[ObjectIdentifierTypeDef] = [
                 {"Key": entry["Key"], "VersionId": entry["VersionId"]}
                 for entry in (*listed.get("Versions", []), *listed.get("DeleteMarkers", []))
@@ -140,7 +147,7 @@ def _version_pages(client: S3Client, bucket: str) -> Iterator[list[ObjectIdentif
     except ClientError as error:
         if error.response["ResponseMetadata"]["HTTPStatusCode"] not in _NO_VERSIONING_STATUSES:
             raise
-        for response in pages_of(client, "list_objects_v2", Bucket=bucket):
+        for response in pages_of(client, "list_objects_v2", Bucket=bucket, **scope):
             page = [{"Key": entry["Key"]} for entry in response.get("Contents", [])]
             if page:
                 yield page

@@ -5,7 +5,6 @@ Whoever renames one of them sees here which pages tell of it.
 
 from __future__ import annotations
 
-import asyncio
 import re
 import subprocess
 from pathlib import Path
@@ -226,15 +225,12 @@ def test_the_generated_references_are_up_to_date() -> None:
     assert outdated == [], "run `make docs-pages`"
 
 
-def test_the_page_of_the_admin_api_has_each_of_its_requests() -> None:
+async def test_the_page_of_the_admin_api_has_each_of_its_requests() -> None:
     """By method and path."""
-
-    async def routes() -> list[Any]:
-        return list(AdminApi(Node().gateway)._application.routes)
 
     there = {
         (method, re.sub(r":\w+}", "}", route.path))
-        for route in asyncio.run(routes())
+        for route in list(AdminApi(Node().gateway)._application.routes)
         for method in route.methods - {"HEAD"}
     }
     page = _PAGES["docs/operations/admin-api.md"]

@@ -112,7 +112,7 @@ def test_an_upload_that_breaks_off_stores_nothing(store):
     assert _outcome(store, api.s3("GET", "data", "k")) == "NoSuchKey"
 
 
-def test_a_response_is_produced_only_as_fast_as_it_is_read():
+async def test_a_response_is_produced_only_as_fast_as_it_is_read():
     sent = []
 
     async def endless(_scope, _receive, send):
@@ -124,16 +124,13 @@ def test_a_response_is_produced_only_as_fast_as_it_is_read():
         except ClientGoneError:
             sent.append("gone")
 
-    async def read_one_piece():
-        stream = Stream(endless, {}, b"")
-        await stream.wait_for_headers()
-        async for _ in stream:
-            break
-        for _ in range(100):
-            await asyncio.sleep(0)
-        await stream.close()
-
-    asyncio.run(read_one_piece())
+    stream = Stream(endless, {}, b"")
+    await stream.wait_for_headers()
+    async for _ in stream:
+        break
+    for _ in range(100):
+        await asyncio.sleep(0)
+    await stream.close()
 
     assert sent == [1, 1, "gone"]
 

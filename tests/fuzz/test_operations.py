@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import random
 from typing import TYPE_CHECKING
@@ -37,7 +36,7 @@ def _names(operation: OperationModel, location: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", MODEL.operation_names)
-def test_an_operation_stands_whatever_it_is_sent(writer: Writer, name: str) -> None:
+async def test_an_operation_stands_whatever_it_is_sent(writer: Writer, name: str) -> None:
     """The answer is whole and isn't our mistake, and what is refused changes nothing."""
     operation = MODEL.operation_model(name)
     sent = writer.request_of(operation)
@@ -49,21 +48,18 @@ def test_an_operation_stands_whatever_it_is_sent(writer: Writer, name: str) -> N
         for header, value in sent.headers.items()
     }
 
-    async def scenario() -> None:
-        bucket = Bucket()
-        await bucket.fill()
-        for header in _names(operation, "header"):
-            kept = {key: value for key, value in headers.items() if key != header.lower()}
-            await bucket.request(bucket.alice, sent.method, target, body, kept)
-            for value in generator.sample(_SENDABLE, VALUES_EACH):
-                odd = {**kept, header.lower(): value.decode("latin-1")}
-                await bucket.request(bucket.alice, sent.method, target, body, odd)
-        separator = "&" if url.query else "?"
-        for parameter in _names(operation, "querystring"):
-            for value in generator.sample(ODD_VALUES, VALUES_EACH):
-                odd_target = f"{target}{separator}{parameter}={quote(value)}"
-                await bucket.request(bucket.alice, sent.method, odd_target, body, headers)
-        for odd_body in (b"", b"<", body[:-1], body * 2, b"\xff" + body, _LONG):
-            await bucket.request(bucket.alice, sent.method, target, odd_body, headers)
-
-    asyncio.run(scenario())
+    bucket = Bucket()
+    await bucket.fill()
+    for header in _names(operation, "header"):
+        kept = {key: value for key, value in headers.items() if key != header.lower()}
+        await bucket.request(bucket.alice, sent.method, target, body, kept)
+        for value in generator.sample(_SENDABLE, VALUES_EACH):
+            odd = {**kept, header.lower(): value.decode("latin-1")}
+            await bucket.request(bucket.alice, sent.method, target, body, odd)
+    separator = "&" if url.query else "?"
+    for parameter in _names(operation, "querystring"):
+        for value in generator.sample(ODD_VALUES, VALUES_EACH):
+            odd_target = f"{target}{separator}{parameter}={quote(value)}"
+            await bucket.request(bucket.alice, sent.method, odd_target, body, headers)
+    for odd_body in (b"", b"<", body[:-1], body * 2, b"\xff" + body, _LONG):
+        await bucket.request(bucket.alice, sent.method, target, odd_body, headers)

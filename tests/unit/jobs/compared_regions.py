@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from inspect import isawaitable
 
@@ -157,16 +157,13 @@ async def _run_inline(work, *arguments):
     return await result if isawaitable(result) else result
 
 
-def run_regions(scenario, names=("eu", "us")):
-    """Runs `scenario(deployment, *regions)` with empty regions, and returns its result."""
-
-    async def main():
-        deployment = Deployment(names)
-        try:
-            for region in deployment.regions.values():
-                await region.start_empty()
-            return await scenario(deployment, *deployment.regions.values())
-        finally:
-            deployment.node.tasks.close()
-
-    return asyncio.run(main())
+@asynccontextmanager
+async def empty_regions(names=("eu", "us")):
+    """Yields a new deployment, followed by each of its regions."""
+    deployment = Deployment(names)
+    try:
+        for region in deployment.regions.values():
+            await region.start_empty()
+        yield deployment, *deployment.regions.values()
+    finally:
+        deployment.node.tasks.close()

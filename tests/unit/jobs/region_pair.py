@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 from rucket.jobs.region_replication import RegionStream, StreamPorts
@@ -208,16 +208,13 @@ async def _run_inline(work, *arguments):
     return work(*arguments)
 
 
-def run_pair(scenario, version=NEWEST_CLUSTER_VERSION):
-    """Runs a scenario with two regions whose first full sync has finished."""
-
-    async def main():
-        pair = RegionPair(version)
-        try:
-            await pair.run()
-            await scenario(pair)
-        finally:
-            pair.stream.reset()
-            pair.node.tasks.close()
-
-    asyncio.run(main())
+@asynccontextmanager
+async def synced_pair(version=NEWEST_CLUSTER_VERSION):
+    """Yields two regions whose first full sync has finished."""
+    pair = RegionPair(version)
+    try:
+        await pair.run()
+        yield pair
+    finally:
+        pair.stream.reset()
+        pair.node.tasks.close()

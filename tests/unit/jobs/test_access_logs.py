@@ -18,7 +18,7 @@ from rucket.wire.s3.protocol.request_observer import DeletedKey
 from rucket.wire.s3.server_access_log import ServerAccessLog
 from tests.unit.fakes import NOW_MS, FakeBlobs
 from tests.unit.jobs.access_log_fakes import POLICY, Counts
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -63,30 +63,27 @@ async def delivered_keys(setting: Setting) -> list[str]:
     return [element.text or "" for element in listing.iter() if element.tag.endswith("Key")]
 
 
-def test_nothing_that_a_client_sends_makes_a_line_of_its_own() -> None:
+async def test_nothing_that_a_client_sends_makes_a_line_of_its_own() -> None:
     """Nor another field."""
+    setting = Setting()
+    await log_requests(setting)
+    answer = await setting.nobody.request(
+        "GET",
+        "/bucket/%0A%22?versionId=a%20b&password=x&X-Amz-Sec%75rity-Token=y",
+        headers={"user-agent": 'a"\xe9\x7f', "referer": "https://me:pass@host/?signature=z"},
+    )
+    assert answer.status in {400, 403}
+    report = setting.records.reports[-1]
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        answer = await setting.nobody.request(
-            "GET",
-            "/bucket/%0A%22?versionId=a%20b&password=x&X-Amz-Sec%75rity-Token=y",
-            headers={"user-agent": 'a"\xe9\x7f', "referer": "https://me:pass@host/?signature=z"},
-        )
-        assert answer.status in {400, 403}
-        report = setting.records.reports[-1]
+    (line,) = ServerAccessLog(setting.node.gateway).lines([report])
 
-        (line,) = ServerAccessLog(setting.node.gateway).lines([report])
-
-        text = line.decode("ascii")
-        assert text.count("\n") == 1
-        assert text.count('"') == 6
-        assert " %250A%2522 " in text
-        assert " a%20b " in text
-        assert "?versionId=a%20b&password=***&X-Amz-Sec%75rity-Token=*** HTTP/1.1" in text
-        assert '"https://host/?signature=***" "a%22%E9%7F"' in text
-
-    run(scenario)
+    text = line.decode("ascii")
+    assert text.count("\n") == 1
+    assert text.count('"') == 6
+    assert " %250A%2522 " in text
+    assert " a%20b " in text
+    assert "?versionId=a%20b&password=***&X-Amz-Sec%75rity-Token=*** HTTP/1.1" in text
+    assert '"https://host/?signature=***" "a%22%E9%7F"' in text
 
 
 TEXTS = st.text(st.characters(max_codepoint=255), max_size=40)
@@ -99,99 +96,90 @@ TEXTS = st.text(st.characters(max_codepoint=255), max_size=40)
     values=st.lists(TEXTS, min_size=5, max_size=5),
     deleted=st.lists(st.text(st.characters(exclude_categories=["Cs"]), max_size=5), max_size=2),
 )
-def test_every_line_has_its_fields(
+async def test_every_line_has_its_fields(
     operation: str, target: str, values: list[str], deleted: list[str]
 ) -> None:
     """Whatever the request was like: a line that can't be made would end the process."""
     names = ("host", "referer", "user-agent", "x-amz-copy-source", "authorization")
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        report = msgspec.structs.replace(
-            setting.records.reports[-1],
-            operation=operation,
-            target=f"/bucket/{target}",
-            headers=dict(zip(names, values, strict=True)),
-            deleted=[DeletedKey(key, key) for key in deleted],
-        )
+    setting = Setting()
+    await log_requests(setting)
+    report = msgspec.structs.replace(
+        setting.records.reports[-1],
+        operation=operation,
+        target=f"/bucket/{target}",
+        headers=dict(zip(names, values, strict=True)),
+        deleted=[DeletedKey(key, key) for key in deleted],
+    )
 
-        lines = ServerAccessLog(setting.node.gateway).lines([report])
+    lines = ServerAccessLog(setting.node.gateway).lines([report])
 
-        assert len(lines) >= 1 + len(deleted)
-        for line in lines:
-            assert re.fullmatch(rb"(?:(?:\[[^]]+\]|\"[ !#-~]+\"|[!#-~]+) ){26}[!-~]+\n", line), line
-
-    run(scenario)
+    assert len(lines) >= 1 + len(deleted)
+    for line in lines:
+        assert re.fullmatch(rb"(?:(?:\[[^]]+\]|\"[ !#-~]+\"|[!#-~]+) ){26}[!-~]+\n", line), line
 
 
-def test_a_form_says_in_its_body_who_uploads_what() -> None:
+async def test_a_form_says_in_its_body_who_uploads_what() -> None:
     """The line has it all the same."""
+    setting = Setting()
+    await log_requests(setting)
+    await setting.alice.request(
+        "PUT", "/bucket?acl", b"", headers={"x-amz-acl": "public-read-write"}
+    )
+    parts = [("key", "a/${filename}"), ("file", "x")]
+    body = "".join(
+        f'--b\r\nContent-Disposition: form-data; name="{name}"; filename="f"\r\n\r\n{value}\r\n'
+        for name, value in parts
+    )
+    answer = await setting.nobody.request(
+        "POST",
+        "/bucket",
+        f"{body}--b--\r\n".encode(),
+        {"content-type": "multipart/form-data; boundary=b"},
+    )
+    assert answer.status == 204, answer.body
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        await setting.alice.request(
-            "PUT", "/bucket?acl", b"", headers={"x-amz-acl": "public-read-write"}
-        )
-        parts = [("key", "a/${filename}"), ("file", "x")]
-        body = "".join(
-            f'--b\r\nContent-Disposition: form-data; name="{name}"; filename="f"\r\n\r\n{value}\r\n'
-            for name, value in parts
-        )
-        answer = await setting.nobody.request(
-            "POST",
-            "/bucket",
-            f"{body}--b--\r\n".encode(),
-            {"content-type": "multipart/form-data; boundary=b"},
-        )
-        assert answer.status == 204, answer.body
+    (line,) = ServerAccessLog(setting.node.gateway).lines(setting.records.reports[-1:])
 
-        (line,) = ServerAccessLog(setting.node.gateway).lines(setting.records.reports[-1:])
-
-        assert b" REST.POST.OBJECT a/f " in line
-
-    run(scenario)
+    assert b" REST.POST.OBJECT a/f " in line
 
 
-def test_other_buckets_have_no_lines() -> None:
+async def test_other_buckets_have_no_lines() -> None:
     """Nor have requests that are about none."""
+    setting = Setting()
+    await log_requests(setting)
+    setting.records.reports.clear()
+    for target in ("/", "/logs", "/nowhere/key", "/minio/health/live"):
+        await setting.alice.request("GET", target)
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        setting.records.reports.clear()
-        for target in ("/", "/logs", "/nowhere/key", "/minio/health/live"):
-            await setting.alice.request("GET", target)
-
-        assert ServerAccessLog(setting.node.gateway).lines(setting.records.reports) == []
-
-    run(scenario)
+    assert ServerAccessLog(setting.node.gateway).lines(setting.records.reports) == []
 
 
 @pytest.mark.parametrize(
     ("source", "count"), [("", 2), ("<PartitionDateSource>DeliveryTime</PartitionDateSource>", 1)]
 )
-def test_an_object_has_the_requests_of_one_day_where_names_say_so(source: str, count: int) -> None:
+async def test_an_object_has_the_requests_of_one_day_where_names_say_so(
+    source: str, count: int
+) -> None:
     """By the day on which they came, unless that of the delivery was chosen."""
+    setting = Setting()
+    partitioned = f"<PartitionedPrefix>{source}</PartitionedPrefix>"
+    await log_requests(setting, f"<TargetObjectKeyFormat>{partitioned}</TargetObjectKeyFormat>")
+    report = setting.records.reports[-1]
+    day_before = msgspec.structs.replace(report, finished_ms=report.finished_ms - 86_400_000)
+    gateway, counts = setting.node.gateway, Counts()
+    lines = ServerAccessLog(gateway).lines([day_before, report, report])
+    spool = Spool(b"".join(lines) + b"\0\0\0\0\n" + lines[0][:50])
 
-    async def scenario(setting: Setting) -> None:
-        partitioned = f"<PartitionedPrefix>{source}</PartitionedPrefix>"
-        await log_requests(setting, f"<TargetObjectKeyFormat>{partitioned}</TargetObjectKeyFormat>")
-        report = setting.records.reports[-1]
-        day_before = msgspec.structs.replace(report, finished_ms=report.finished_ms - 86_400_000)
-        gateway, counts = setting.node.gateway, Counts()
-        lines = ServerAccessLog(gateway).lines([day_before, report, report])
-        spool = Spool(b"".join(lines) + b"\0\0\0\0\n" + lines[0][:50])
+    await AccessLogDelivery(gateway, spool, counts).step()
 
-        await AccessLogDelivery(gateway, spool, counts).step()
-
-        keys = await delivered_keys(setting)
-        assert len({key.rpartition("/")[0] for key in keys}) == len(keys) == count
-        assert all("-00-00-00-" in key for key in keys) or count == 1
-        assert (counts.delivered_count, counts.refused_count, spool.files) == (3, 0, {})
-
-    run(scenario)
+    keys = await delivered_keys(setting)
+    assert len({key.rpartition("/")[0] for key in keys}) == len(keys) == count
+    assert all("-00-00-00-" in key for key in keys) or count == 1
+    assert (counts.delivered_count, counts.refused_count, spool.files) == (3, 0, {})
 
 
-def test_what_may_not_be_delivered_is_dropped_and_what_cannot_waits() -> None:
+async def test_what_may_not_be_delivered_is_dropped_and_what_cannot_waits() -> None:
     """A full disk passes; a target that takes nothing any more would hold up all others."""
 
     class FullBlobs(FakeBlobs):
@@ -201,52 +189,48 @@ def test_what_may_not_be_delivered_is_dropped_and_what_cannot_waits() -> None:
         def create(self, *_: object) -> None:
             raise StorageFullError("full")
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        node, counts = setting.node, Counts()
-        (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
-        spool = Spool(line * 100, line)
-        full = AccessLogDelivery(replace(node.gateway, blobs=FullBlobs()), spool, counts)
-        with pytest.raises(StorageFullError):
-            await full.step()
-        assert (counts.delivered_count, len(spool.files), counts.age_s) == (0, 2, 60)
+    setting = Setting()
+    await log_requests(setting)
+    node, counts = setting.node, Counts()
+    (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
+    spool = Spool(line * 100, line)
+    full = AccessLogDelivery(replace(node.gateway, blobs=FullBlobs()), spool, counts)
+    with pytest.raises(StorageFullError):
+        await full.step()
+    assert (counts.delivered_count, len(spool.files), counts.age_s) == (0, 2, 60)
 
-        delivery = AccessLogDelivery(node.gateway, spool, counts)
-        await delivery.step()
-        assert (counts.delivered_count, counts.refused_count, counts.age_s) == (101, 0, 0)
+    delivery = AccessLogDelivery(node.gateway, spool, counts)
+    await delivery.step()
+    assert (counts.delivered_count, counts.refused_count, counts.age_s) == (101, 0, 0)
 
-        await setting.alice.request("DELETE", "/logs?policy")
-        spool.files["later"] = line
-        await delivery.step()
-        assert (counts.delivered_count, counts.refused_count, spool.files) == (101, 1, {})
-        assert len(await delivered_keys(setting)) == 2
-
-    run(scenario)
+    await setting.alice.request("DELETE", "/logs?policy")
+    spool.files["later"] = line
+    await delivery.step()
+    assert (counts.delivered_count, counts.refused_count, spool.files) == (101, 1, {})
+    assert len(await delivered_keys(setting)) == 2
 
 
 @pytest.mark.parametrize("error", [SlowDown(), EncryptionKeyError("00")], ids=["busy", "no key"])
-def test_lines_are_kept_after_a_server_error_and_do_not_block_other_files(error) -> None:
+async def test_lines_are_kept_after_a_server_error_and_do_not_block_other_files(error) -> None:
     class FailingBlobs(FakeBlobs):
         def store_all(self, *_: object) -> list:
             raise error
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        node, counts = setting.node, Counts()
-        (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
-        spool = Spool(line * 100, line)
-        failing = AccessLogDelivery(replace(node.gateway, blobs=FailingBlobs()), spool, counts)
-        with pytest.raises(OperatingError):
-            await failing.step()
-        assert (counts.delivered_count, counts.age_s) == (1, 60)
+    setting = Setting()
+    await log_requests(setting)
+    node, counts = setting.node, Counts()
+    (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
+    spool = Spool(line * 100, line)
+    failing = AccessLogDelivery(replace(node.gateway, blobs=FailingBlobs()), spool, counts)
+    with pytest.raises(OperatingError):
+        await failing.step()
+    assert (counts.delivered_count, counts.age_s) == (1, 60)
 
-        await AccessLogDelivery(node.gateway, spool, counts).step()
-        assert (counts.delivered_count, counts.refused_count) == (101, 0)
-
-    run(scenario)
+    await AccessLogDelivery(node.gateway, spool, counts).step()
+    assert (counts.delivered_count, counts.refused_count) == (101, 0)
 
 
-def test_a_file_that_is_tried_again_hides_no_lines_of_an_older_one() -> None:
+async def test_a_file_that_is_tried_again_hides_no_lines_of_an_older_one() -> None:
     """Another gateway may finish one that it began earlier in between."""
 
     class FullSpool(Spool):
@@ -257,23 +241,21 @@ def test_a_file_that_is_tried_again_hides_no_lines_of_an_older_one() -> None:
                 raise StorageFullError("full")
             super().remove(name)
 
-    async def scenario(setting: Setting) -> None:
-        await log_requests(setting)
-        node, counts = setting.node, Counts()
-        (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
-        spool = FullSpool(line)
-        delivery = AccessLogDelivery(node.gateway, spool, counts)
-        with pytest.raises(StorageFullError):
-            await delivery.step()
-        assert counts.delivered_count == 1
-
-        spool.files = {"older": line * 10, **spool.files}
-        spool.is_full = False
+    setting = Setting()
+    await log_requests(setting)
+    node, counts = setting.node, Counts()
+    (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
+    spool = FullSpool(line)
+    delivery = AccessLogDelivery(node.gateway, spool, counts)
+    with pytest.raises(StorageFullError):
         await delivery.step()
+    assert counts.delivered_count == 1
 
-        assert (counts.delivered_count, spool.files) == (11, {})
+    spool.files = {"older": line * 10, **spool.files}
+    spool.is_full = False
+    await delivery.step()
 
-    run(scenario)
+    assert (counts.delivered_count, spool.files) == (11, {})
 
 
 @pytest.mark.parametrize(
@@ -284,11 +266,8 @@ def test_a_file_that_is_tried_again_hides_no_lines_of_an_older_one() -> None:
         ("<TargetPrefix>again</TargetPrefix>", "MalformedXML"),
     ],
 )
-def test_what_is_not_offered_is_refused(more: str, code: str) -> None:
+async def test_what_is_not_offered_is_refused(more: str, code: str) -> None:
     """Rather than left out."""
-
-    async def scenario(setting: Setting) -> None:
-        with pytest.raises(AssertionError, match=code):
-            await log_requests(setting, more)
-
-    run(scenario)
+    setting = Setting()
+    with pytest.raises(AssertionError, match=code):
+        await log_requests(setting, more)

@@ -37,22 +37,19 @@ class Backups:
         self.failed_count += 1
 
 
-def test_a_backup_is_made_when_the_newest_is_old_or_an_operator_wants_one() -> None:
+async def test_a_backup_is_made_when_the_newest_is_old_or_an_operator_wants_one() -> None:
     """Else the schedule looks again after a while."""
     clock = FakeClock()
     backups = Backups(clock)
     schedule = BackupSchedule(backups, clock, backups, HOUR_S)
 
-    async def scenario() -> None:
-        assert await schedule.step() == 0.0  # the first one
-        assert await schedule.step() == POLL_INTERVAL_S
-        clock.now_ms += 3_600_001
-        assert await schedule.step() == 0.0
-        schedule.run_now()
-        assert await schedule.step() == 0.0
-        assert await schedule.step() == POLL_INTERVAL_S
-
-    asyncio.run(scenario())
+    assert await schedule.step() == 0.0  # the first one
+    assert await schedule.step() == POLL_INTERVAL_S
+    clock.now_ms += 3_600_001
+    assert await schedule.step() == 0.0
+    schedule.run_now()
+    assert await schedule.step() == 0.0
+    assert await schedule.step() == POLL_INTERVAL_S
     assert len(backups.times_ms) == 3
 
 

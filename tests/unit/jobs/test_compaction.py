@@ -38,16 +38,13 @@ def test_steps_are_paid_for_and_a_pass_is_followed_by_a_rest() -> None:
     assert pauses == [0.5, 0.1, 0.0, 2.0, IDLE_INTERVAL_S]
 
 
-def test_a_device_that_fails_keeps_no_other_from_its_turn() -> None:
+async def test_a_device_that_fails_keeps_no_other_from_its_turn() -> None:
     """The error is told, and the next step is another device's."""
+    paced = PacedCompaction(AsyncioTasks(1), [_Device(-1), _Device(70)], 100)
+    with pytest.raises(DeviceError):
+        await paced.step()
 
-    async def run() -> float:
-        paced = PacedCompaction(AsyncioTasks(1), [_Device(-1), _Device(70)], 100)
-        with pytest.raises(DeviceError):
-            await paced.step()
-        return await paced.step()
-
-    assert asyncio.run(run()) == 0.7
+    assert await paced.step() == 0.7
 
 
 class _Vanished:
@@ -55,16 +52,13 @@ class _Vanished:
         raise FileNotFoundError("/mnt/disk/packed/f/1.seg")
 
 
-def test_a_device_that_vanishes_meanwhile_is_a_failed_one() -> None:
+async def test_a_device_that_vanishes_meanwhile_is_a_failed_one() -> None:
     """Whoever runs the compaction goes on with the others. Found by seed 5248 of the simulation."""
+    paced = PacedCompaction(AsyncioTasks(1), [_Vanished(), _Device(70)], 100)
+    with pytest.raises(DeviceError, match="disappeared"):
+        await paced.step()
 
-    async def run() -> float:
-        paced = PacedCompaction(AsyncioTasks(1), [_Vanished(), _Device(70)], 100)
-        with pytest.raises(DeviceError, match="disappeared"):
-            await paced.step()
-        return await paced.step()
-
-    assert asyncio.run(run()) == 0.7
+    assert await paced.step() == 0.7
 
 
 def test_blobs_that_rows_name_are_found_by_the_beginning_of_their_ids() -> None:

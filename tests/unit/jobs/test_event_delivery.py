@@ -276,70 +276,58 @@ def test_positions_are_noted_once_a_second(world: _World) -> None:
     world.with_delivery(scenario)
 
 
-def test_the_next_leader_goes_on_where_the_last_one_was(world: _World) -> None:
+async def test_the_next_leader_goes_on_where_the_last_one_was(world: _World) -> None:
     """What wasn't noted comes again, in its order; who leads again later doesn't go back."""
-
-    async def run() -> None:
-        tasks = AsyncioTasks(1)
-        one, two = await world.node(tasks), await world.node(tasks)
-        await catch_up(one)
-        world.put("a", "b")
-        await one.step()
-        assert world.keys() == ["a", "b"]
-        world.put("c")
-        await catch_up(two)
-        assert world.keys() == ["a", "b", "a", "b", "c"]
-        world.clock.now_ms += 1000
-        await catch_up(two)
-        world.put("d")
-        await catch_up(one)
-        assert world.keys() == ["a", "b", "a", "b", "c", "d"]
-        tasks.close()
-
-    asyncio.run(run())
+    tasks = AsyncioTasks(1)
+    one, two = await world.node(tasks), await world.node(tasks)
+    await catch_up(one)
+    world.put("a", "b")
+    await one.step()
+    assert world.keys() == ["a", "b"]
+    world.put("c")
+    await catch_up(two)
+    assert world.keys() == ["a", "b", "a", "b", "c"]
+    world.clock.now_ms += 1000
+    await catch_up(two)
+    world.put("d")
+    await catch_up(one)
+    assert world.keys() == ["a", "b", "a", "b", "c", "d"]
+    tasks.close()
 
 
-def test_a_new_leader_first_learns_what_the_last_one_has_noted(world: _World) -> None:
+async def test_a_new_leader_first_learns_what_the_last_one_has_noted(world: _World) -> None:
     """Its index may show less when it begins."""
-
-    async def run() -> None:
-        tasks = AsyncioTasks(1)
-        one, two = await world.node(tasks), await world.node(tasks)
-        await catch_up(one)
-        world.put("a", "b")
-        two.stand_by()
-        old_rows = copy.deepcopy(world.log.index)
-        world.clock.now_ms += 1000
-        await catch_up(one)
-        world.shown = old_rows
-        await catch_up(two)
-        assert world.keys() == ["a", "b"]
-        tasks.close()
-
-    asyncio.run(run())
+    tasks = AsyncioTasks(1)
+    one, two = await world.node(tasks), await world.node(tasks)
+    await catch_up(one)
+    world.put("a", "b")
+    two.stand_by()
+    old_rows = copy.deepcopy(world.log.index)
+    world.clock.now_ms += 1000
+    await catch_up(one)
+    world.shown = old_rows
+    await catch_up(two)
+    assert world.keys() == ["a", "b"]
+    tasks.close()
 
 
-def test_a_leader_that_was_interrupted_does_not_tell_what_another_one_has_told(
+async def test_a_leader_that_was_interrupted_does_not_tell_what_another_one_has_told(
     world: _World,
 ) -> None:
     """The events that it still had in hand are old by then."""
-
-    async def run() -> None:
-        tasks = AsyncioTasks(1)
-        one, two = await world.node(tasks), await world.node(tasks)
-        await catch_up(one)
-        world.put("a", "b")
-        world.failures = 1
-        with pytest.raises(DeliveryFailedError):
-            await one.step()
-        world.clock.now_ms += 1000
-        await catch_up(two)
-        world.put("c")
-        await catch_up(one)
-        assert world.keys() == ["a", "b", "c"]
-        tasks.close()
-
-    asyncio.run(run())
+    tasks = AsyncioTasks(1)
+    one, two = await world.node(tasks), await world.node(tasks)
+    await catch_up(one)
+    world.put("a", "b")
+    world.failures = 1
+    with pytest.raises(DeliveryFailedError):
+        await one.step()
+    world.clock.now_ms += 1000
+    await catch_up(two)
+    world.put("c")
+    await catch_up(one)
+    assert world.keys() == ["a", "b", "c"]
+    tasks.close()
 
 
 def test_events_are_told_while_no_position_can_be_noted(world: _World) -> None:
@@ -414,26 +402,22 @@ def test_a_release_that_may_be_used_again_finds_how_far_events_were_delivered(
     assert world.keys() == ["b", "c", "d"]
 
 
-def test_the_first_node_of_a_cluster_brings_its_position_though_another_one_leads(
+async def test_the_first_node_of_a_cluster_brings_its_position_though_another_one_leads(
     world: _World,
 ) -> None:
     """Which had nothing to go by, and began with what came."""
-
-    async def run() -> None:
-        tasks = AsyncioTasks(1)
-        world.put("a", "b", "c")
-        leader = await world.node(tasks)
-        await catch_up(leader)
-        world.put("d")
-        await catch_up(leader)
-        assert world.keys() == ["d"]
-        world.file = 2
-        await world.node(tasks)
-        await catch_up(leader)
-        assert world.keys() == ["d", "b", "c", "d"]
-        tasks.close()
-
-    asyncio.run(run())
+    tasks = AsyncioTasks(1)
+    world.put("a", "b", "c")
+    leader = await world.node(tasks)
+    await catch_up(leader)
+    world.put("d")
+    await catch_up(leader)
+    assert world.keys() == ["d"]
+    world.file = 2
+    await world.node(tasks)
+    await catch_up(leader)
+    assert world.keys() == ["d", "b", "c", "d"]
+    tasks.close()
 
 
 def test_a_file_that_was_left_behind_does_not_hold_up_the_position(world: _World) -> None:

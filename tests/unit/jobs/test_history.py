@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 
 import msgspec
@@ -39,39 +38,34 @@ NOW_HLC = NOW_MS << 16
         ),
     ],
 )
-def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(told, is_kept) -> None:
+async def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(
+    told, is_kept
+) -> None:
     """Else that would come back, where it arrives late."""
+    node = Node()
+    gateway = node.with_settings(replace(SETTINGS, region="us", other_regions=("ap", "eu")))
+    stone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
+    put_tombstone(node.index, "bucket", "key", NULL_VERSION, stone)
+    for number, name in enumerate(gateway.settings.other_regions):
+        clean = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""))
+        await commit_notes(gateway, pair_note(name, PairState(outbound=clean, inbound=clean)))
+        note = msgspec.msgpack.encode(told.get(name, {}))
+        position = StreamPosition(1, NOW_HLC)
+        await gateway.commits.commit(
+            NoteStream(an_id(number), STREAM_PREFIX + name, position, (StreamNote(SENT_KEY, note),))
+        )
+    await expire_history(gateway, conflict_ms=0)
+    node.tasks.close()
 
-    async def is_known_afterwards() -> bool:
-        node = Node()
-        gateway = node.with_settings(replace(SETTINGS, region="us", other_regions=("ap", "eu")))
-        stone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
-        put_tombstone(node.index, "bucket", "key", NULL_VERSION, stone)
-        for number, name in enumerate(gateway.settings.other_regions):
-            clean = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""))
-            await commit_notes(gateway, pair_note(name, PairState(outbound=clean, inbound=clean)))
-            note = msgspec.msgpack.encode(told.get(name, {}))
-            position = StreamPosition(1, NOW_HLC)
-            await gateway.commits.commit(
-                NoteStream(
-                    an_id(number), STREAM_PREFIX + name, position, (StreamNote(SENT_KEY, note),)
-                )
-            )
-        await expire_history(gateway, conflict_ms=0)
-        node.tasks.close()
-        return find_tombstone(node.index, "bucket", "key") is not None
-
-    assert asyncio.run(is_known_afterwards()) is is_kept
+    assert (find_tombstone(node.index, "bucket", "key") is not None) is is_kept
 
 
 @pytest.mark.parametrize(("conflict_days", "is_kept"), [(11, True), (9, False)])
-def test_a_region_without_peers_keeps_tombstones_as_long_as_conflicts(conflict_days, is_kept):
-    async def has_tombstone_afterwards() -> bool:
-        node = Node()
-        tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
-        put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
-        await expire_history(node.gateway, conflict_days * TOMBSTONE_MS_MIN)
-        node.tasks.close()
-        return find_tombstone(node.index, "bucket", "key") is not None
+async def test_a_region_without_peers_keeps_tombstones_as_long_as_conflicts(conflict_days, is_kept):
+    node = Node()
+    tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
+    put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
+    await expire_history(node.gateway, conflict_days * TOMBSTONE_MS_MIN)
+    node.tasks.close()
 
-    assert asyncio.run(has_tombstone_afterwards()) is is_kept
+    assert (find_tombstone(node.index, "bucket", "key") is not None) is is_kept

@@ -22,7 +22,7 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.delivery.events import event_of
 from rucket.state.rows import applied_position
-from tests.unit.service.replicating_sites import settle, with_sites
+from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import METADATA, Interrupted, SiteBucket
 
 VERSIONING = ["", "Suspended", "Enabled"]
@@ -124,7 +124,6 @@ def lifecycle(bucket, link=None, before_commit=None, observer=None):
 
 @pytest.mark.parametrize("version", [5, 6])
 @pytest.mark.parametrize("fault", ["", "old release"])
-@with_sites
 async def test_a_rule_that_another_region_removed_is_not_applied(sites, version, fault):
     home, other, link = await two_regions(sites, "", version, **EXPIRE)
     name, link.fault = await home.put(), fault
@@ -143,7 +142,6 @@ async def test_a_rule_that_another_region_removed_is_not_applied(sites, version,
         ("backlog", "have not arrived yet"),
     ],
 )
-@with_sites
 async def test_the_job_reports_why_it_waits_and_resumes(sites, fault, reason):
     home, _, link = await two_regions(sites, "", **EXPIRE)
     name, link.fault, observer = await home.put(), fault, Observer()
@@ -163,7 +161,6 @@ async def test_the_job_reports_why_it_waits_and_resumes(sites, fault, reason):
 
 @pytest.mark.parametrize("version", [4, 5, 6])
 @pytest.mark.parametrize("versioning", VERSIONING)
-@with_sites
 async def test_an_expiration_reaches_the_other_region(sites, versioning, version):
     home, other, link = await two_regions(sites, versioning, version, **EXPIRE)
     await other.put()
@@ -176,7 +173,6 @@ async def test_an_expiration_reaches_the_other_region(sites, versioning, version
 
 
 @pytest.mark.parametrize("seed", range(18))
-@with_sites
 async def test_a_concurrent_write_stays_current_after_any_history(sites, seed):
     choose = random.Random(seed).choice
     home, other, link = await two_regions(sites, VERSIONING[seed % 3], **EXPIRE)
@@ -197,7 +193,6 @@ async def test_a_concurrent_write_stays_current_after_any_history(sites, seed):
     assert await home.versions() == await other.versions()
 
 
-@with_sites
 async def test_the_event_of_an_expiration_names_the_backdated_marker(sites):
     home, _, link = await two_regions(sites, "Enabled", **EXPIRE)
     await home.put()
@@ -210,7 +205,6 @@ async def test_the_event_of_an_expiration_names_the_backdated_marker(sites):
     assert event.version_id == version_id_of(marker)
 
 
-@with_sites
 async def test_an_expiration_from_a_frozen_process_is_refused(sites):
     home, other, link = await two_regions(sites, "", **EXPIRE)
     name = await home.put()
@@ -225,7 +219,6 @@ async def test_an_expiration_from_a_frozen_process_is_refused(sites):
 
 @pytest.mark.parametrize("versioning", VERSIONING)
 @pytest.mark.parametrize("change", [set_rule, SiteBucket.tag, SiteBucket.put])
-@with_sites
 async def test_a_change_just_before_the_commit_cancels_an_expiration(sites, versioning, change):
     bucket = await standalone(sites, versioning, **EXPIRE)
     await bucket.put()
@@ -234,7 +227,6 @@ async def test_a_change_just_before_the_commit_cancels_an_expiration(sites, vers
     assert bucket.current() is not None
 
 
-@with_sites
 async def test_new_tags_cancel_an_expiration_before_finalization(sites):
     bucket = await standalone(sites, "", 5, **EXPIRE)
     await bucket.put()
@@ -243,7 +235,6 @@ async def test_new_tags_cancel_an_expiration_before_finalization(sites):
 
 
 @pytest.mark.parametrize(("keep_count", "deleted"), [(0, 1), (2, 1), (2, 2), (2, 3)])
-@with_sites
 async def test_a_noncurrent_version_that_moves_up_is_kept(sites, keep_count, deleted):
     rule = c.NoncurrentVersionExpiration(noncurrent_days=1, newer_noncurrent_versions=keep_count)
     bucket = await standalone(sites, "Enabled", noncurrent_version_expiration=rule)
@@ -253,7 +244,6 @@ async def test_a_noncurrent_version_that_moves_up_is_kept(sites, keep_count, del
     assert len(await bucket.versions()) == keep_count + 1
 
 
-@with_sites
 async def test_an_expiration_does_not_replace_an_older_null_version(sites):
     bucket = await standalone(sites, "", **EXPIRE)
     await bucket.put()
@@ -265,7 +255,6 @@ async def test_an_expiration_does_not_replace_an_older_null_version(sites):
     assert [each.is_delete_marker for each in await bucket.versions()] == [True, False, False]
 
 
-@with_sites
 async def test_removing_the_rule_cancels_the_abort_of_an_upload(sites):
     rule = c.AbortIncompleteMultipartUpload(days_after_initiation=1)
     bucket = await standalone(sites, "", abort_incomplete_multipart_upload=rule)
@@ -278,7 +267,6 @@ async def test_removing_the_rule_cancels_the_abort_of_an_upload(sites):
 
 
 @pytest.mark.parametrize("version", [5, 6])
-@with_sites
 async def test_a_marker_that_overtook_an_older_version_is_kept(sites, version):
     home, other, link = await two_regions(sites, "Enabled", version, **MARKERS)
     await other.put()
@@ -288,7 +276,6 @@ async def test_a_marker_that_overtook_an_older_version_is_kept(sites, version):
     assert [each.is_delete_marker for each in await home.versions()] == [True, False]
 
 
-@with_sites
 async def test_a_marker_is_kept_until_all_regions_have_deleted_the_versions_behind_it(sites):
     home, other, link = await two_regions(sites, "Enabled", **MARKERS)
     name = await home.put()
@@ -302,7 +289,6 @@ async def test_a_marker_is_kept_until_all_regions_have_deleted_the_versions_behi
     assert await lifecycle(home, link).run() == 1
 
 
-@with_sites
 async def test_rules_wait_until_an_interrupted_restore_has_finished(sites):
     source = await standalone(sites, "", **EXPIRE)
     await source.put()
@@ -322,7 +308,6 @@ async def test_rules_wait_until_an_interrupted_restore_has_finished(sites):
     assert await lifecycle(target).run() == 1
 
 
-@with_sites
 async def test_a_leader_without_a_majority_waits(sites):
     class Isolated:
         async def read_barrier(self):
@@ -351,7 +336,6 @@ def gap(key):
     ],
     ids=["not compared", "unrepaired", "undecided", "unlisted"],
 )
-@with_sites
 async def test_no_marker_is_added_or_removed_while_a_version_may_be_missing(sites, write, inbound):
     home, _, link = await two_regions(sites, "Enabled", **EXPIRE)
     await write(home)
@@ -364,7 +348,6 @@ async def test_no_marker_is_added_or_removed_while_a_version_may_be_missing(site
 
 @pytest.mark.parametrize("writer", [0, 1])
 @pytest.mark.parametrize("tagger", [0, 1])
-@with_sites
 async def test_a_version_does_not_expire_until_its_new_tag_is_replicated(sites, writer, tagger):
     *regions, link = await two_regions(sites, "Enabled", **EXPIRE)
     home, other = regions
@@ -393,7 +376,6 @@ async def test_a_version_does_not_expire_until_its_new_tag_is_replicated(sites, 
     assert await run(now_hlc, now_hlc) == 1
 
 
-@with_sites
 async def test_a_restored_region_adds_no_marker_while_it_may_still_rejoin(sites):
     home, _, _ = await two_regions(sites, "Enabled", **EXPIRE)
     await home.put()
@@ -405,7 +387,6 @@ async def test_a_restored_region_adds_no_marker_while_it_may_still_rejoin(sites)
     assert await lifecycle(restored).run() == 1
 
 
-@with_sites
 async def test_a_restored_server_that_had_no_other_regions_adds_markers_at_once(sites):
     source = await standalone(sites, "Enabled", **EXPIRE)
     await source.put()
@@ -415,7 +396,6 @@ async def test_a_restored_server_that_had_no_other_regions_adds_markers_at_once(
 
 
 @pytest.mark.parametrize("end", ["removal", "timeout"])
-@with_sites
 async def test_a_region_without_geo_settings_waits_for_its_former_peers(sites, end):
     home, _, _ = await two_regions(sites, "", **EXPIRE)
     await home.put()

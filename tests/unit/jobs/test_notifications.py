@@ -37,7 +37,6 @@ from tests.unit.fakes import ALICE, BOB, ROOT, SETTINGS, Node
 from tests.unit.in_process_client import Client
 from tests.unit.jobs.lifecycle_observer import RecordedActions
 from tests.unit.state.applied_log import metadata
-from tests.unit.wire.audited_world import in_loop
 
 HOOK = NotificationTarget("PRIMARY", "webhook", frozenset({"alice"}))
 QUEUE = NotificationTarget("PRIMARY", "amqp", frozenset({"*"}))
@@ -169,7 +168,6 @@ class World:
         return NotificationCleanup(replace(self.gateway, settings=settings), follow)
 
 
-@in_loop
 async def test_a_message_names_the_requester_the_rule_and_the_object():
     world = World()
     await world.configure(rule(rule_id="thumbnails"))
@@ -187,7 +185,6 @@ async def test_a_message_names_the_requester_the_rule_and_the_object():
     assert (described["key"], described["size"]) == ("a/red+flower%2B%C3%A9.jpg", 3)
 
 
-@in_loop
 async def test_the_minio_format_has_minios_envelope_and_names():
     world = World()
     await world.configure(rule())
@@ -200,7 +197,6 @@ async def test_the_minio_format_has_minios_envelope_and_names():
     assert message["Records"][0]["userIdentity"] == {"principalId": "alice"}
 
 
-@in_loop
 async def test_each_kind_of_change_has_the_name_that_s3_gives_it():
     world = World()
     await world.configure(rule(HOOK.arn, CREATED, REMOVED, "s3:ObjectTagging:*"))
@@ -240,7 +236,6 @@ async def test_each_kind_of_change_has_the_name_that_s3_gives_it():
     assert principals == ["Anonymous", *[ALICE.canonical_id] * 6]
 
 
-@in_loop
 async def test_an_expiration_is_not_reported_as_a_removal():
     world = World()
     await world.configure(rule(HOOK.arn, REMOVED), rule(QUEUE.arn, "s3:LifecycleExpiration:*"))
@@ -261,7 +256,6 @@ async def test_an_expiration_is_not_reported_as_a_removal():
     assert (await world.delivered(HOOK)).events == []
 
 
-@in_loop
 async def test_filters_are_url_encoded_for_aws_arns_and_literal_for_minio_arns():
     world = World()
     await world.configure(
@@ -273,7 +267,6 @@ async def test_filters_are_url_encoded_for_aws_arns_and_literal_for_minio_arns()
     assert (await world.delivered(TOPIC)).keys == ["a+b/4.png"]
 
 
-@in_loop
 async def test_the_rules_at_the_time_of_an_event_decide_even_after_the_bucket_is_deleted():
     world = World()
     await world.configure(rule(prefix="a"))
@@ -296,7 +289,6 @@ async def test_the_rules_at_the_time_of_an_event_decide_even_after_the_bucket_is
     assert saved_rules(world.index, b"", 100) == []
 
 
-@in_loop
 async def test_a_target_that_is_down_delays_no_other_and_resumes_without_repeats():
     world, sink = World(), Sink()
     await world.configure(rule(HOOK.arn), rule(QUEUE.arn))
@@ -315,7 +307,6 @@ async def test_a_target_that_is_down_delays_no_other_and_resumes_without_repeats
     assert (await world.delivered()).keys == []
 
 
-@in_loop
 async def test_a_batch_never_has_two_messages_for_one_key():
     world = World()
     await world.configure(rule())
@@ -326,7 +317,6 @@ async def test_a_batch_never_has_two_messages_for_one_key():
     assert [len(batch) for batch in sink.batches] == [2, 3, 1]
 
 
-@in_loop
 async def test_a_loss_is_reported_during_the_outage_and_remembered_by_the_next_leader(caplog):
     world, sink = World(), Sink()
     await world.configure(rule())
@@ -347,7 +337,6 @@ async def test_a_loss_is_reported_during_the_outage_and_remembered_by_the_next_l
     assert (after.keys, after.last_loss_s) == (["kept"], lost_s)
 
 
-@in_loop
 async def test_a_bucket_whose_owner_lost_the_permission_sends_nothing(caplog):
     world = World()
     await world.configure(rule())
@@ -359,7 +348,6 @@ async def test_a_bucket_whose_owner_lost_the_permission_sends_nothing(caplog):
     assert "is not allowed to use the target" in caplog.text
 
 
-@in_loop
 async def test_changes_from_other_regions_are_left_to_those_regions():
     world = World()
     await world.configure(rule())
@@ -374,7 +362,6 @@ async def test_changes_from_other_regions_are_left_to_those_regions():
     assert (await world.delivered()).keys == ["local"]
 
 
-@in_loop
 async def test_events_wait_for_an_undefined_target_until_it_is_defined():
     world = World()
     await world.configure(rule())
@@ -386,7 +373,6 @@ async def test_events_wait_for_an_undefined_target_until_it_is_defined():
     assert (await world.delivered()).keys == ["a"]
 
 
-@in_loop
 async def test_an_undefined_target_without_rules_stops_retaining_the_log():
     world = World()
     await world.configure(rule())
@@ -398,7 +384,6 @@ async def test_an_undefined_target_without_rules_stops_retaining_the_log():
     assert target_positions(world.index) == {}
 
 
-@in_loop
 async def test_a_stale_leader_keeps_a_target_that_a_new_rule_uses(monkeypatch):
     class Behind:
         async def read_barrier(self):
@@ -416,7 +401,6 @@ async def test_a_stale_leader_keeps_a_target_that_a_new_rule_uses(monkeypatch):
     assert target_positions(world.index)
 
 
-@in_loop
 async def test_a_restored_index_delivers_only_new_events():
     world = World()
     await world.configure(rule())
@@ -431,7 +415,6 @@ async def test_a_restored_index_delivers_only_new_events():
     assert (sink.keys, sink.counts["lost"]) == (["after"], 0)
 
 
-@in_loop
 async def test_nothing_new_is_stored_before_the_upgrade_is_finished():
     world = World()
     with world.index.transaction() as transaction:
@@ -447,7 +430,6 @@ async def test_nothing_new_is_stored_before_the_upgrade_is_finished():
     assert target_positions(world.index) == {}
 
 
-@in_loop
 async def test_rules_from_a_finalized_region_take_effect_with_the_finalization():
     finalized, world = World(), World()
     await finalized.configure(rule())
@@ -466,7 +448,6 @@ async def test_rules_from_a_finalized_region_take_effect_with_the_finalization()
     assert (await world.delivered()).keys == ["after"]
 
 
-@in_loop
 async def test_rules_are_read_back_with_stable_ids():
     world = World()
     rules = rule(rule_id="mine", prefix="a"), rule(AWS_ARN, prefix="b")
@@ -480,7 +461,6 @@ async def test_rules_are_read_back_with_stable_ids():
     assert (await world.alice.request("GET", "/photos?notification")).body == first.body
 
 
-@in_loop
 async def test_an_account_sees_and_uses_only_the_targets_that_list_it():
     world = World()
 
@@ -512,7 +492,6 @@ async def test_an_account_sees_and_uses_only_the_targets_that_list_it():
         (["<EventBridgeConfiguration/>"], "NotImplemented", "EventBridge"),
     ],
 )
-@in_loop
 async def test_an_invalid_configuration_is_refused(rules, code, message):
     refused = await World().configure(*rules)
 
@@ -520,7 +499,6 @@ async def test_an_invalid_configuration_is_refused(rules, code, message):
     assert message in refused.xml.findtext("Message")
 
 
-@in_loop
 async def test_event_names_are_those_of_the_s3_api():
     names = botocore.session.get_session().get_service_model("s3").shape_for("Event").enum
     world = World()

@@ -29,7 +29,7 @@ from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.state.tombstones import find_tombstone
 from tests.simulation.geo.agreement import shown
-from tests.unit.jobs.compared_regions import INTERVAL_S, run_regions
+from tests.unit.jobs.compared_regions import INTERVAL_S, empty_regions
 from tests.unit.state.applied_log import OWNER_ID
 
 THREE = ("ap", "eu", "us")
@@ -70,8 +70,8 @@ async def _resolve(deployment, region, action, key=""):
 
 
 @pytest.mark.parametrize("event", ["removed", "emptied", "restored", "interval"])
-def test_changes_that_reached_one_survivor_reach_the_other(event):
-    async def scenario(deployment, ap, eu, us):
+async def test_changes_that_reached_one_survivor_reach_the_other(event):
+    async with empty_regions(THREE) as (deployment, ap, eu, us):
         for name in ("revoked", "disabled", "deleted"):
             await _add_user(ap, name)
         await _share_bucket(ap, "old")
@@ -114,8 +114,6 @@ def test_changes_that_reached_one_survivor_reach_the_other(event):
         await deployment.run()
         assert view_comparison(eu.context) == settled
 
-    run_regions(scenario, THREE)
-
 
 async def _change_at_random(region, generator):
     key, bucket_id = generator.choice(KEYS), region.bucket.bucket_id
@@ -146,11 +144,11 @@ async def _change_at_random(region, generator):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_comparisons_alone_make_diverged_regions_equal(seed, monkeypatch):
+async def test_comparisons_alone_make_diverged_regions_equal(seed, monkeypatch):
     generator = random.Random(seed)
     monkeypatch.setattr(ranges, "ROWS_PER_RANGE", generator.choice([1, 3, 1000]))
 
-    async def scenario(deployment, *regions):
+    async with empty_regions(THREE) as (deployment, *regions):
         await _share_bucket(regions[0])
         for _ in range(3):
             for _ in range(40):
@@ -162,12 +160,10 @@ def test_comparisons_alone_make_diverged_regions_equal(seed, monkeypatch):
             assert all(shown(each.context) == shown(regions[0].context) for each in regions)
         assert not any(peer.repaired for peer in (await regions[0].verify()).regions)
 
-    run_regions(scenario, THREE)
-
 
 @pytest.mark.parametrize("limit", [1, 2, 4, 7])
-def test_a_scan_finds_every_version_that_moves_between_tables(limit):
-    async def scenario(_deployment, eu, _us):
+async def test_a_scan_finds_every_version_that_moves_between_tables(limit):
+    async with empty_regions() as (_deployment, eu, _us):
         await _share_bucket(eu, *KEYS * 3, versioning="Enabled")
         wanted, found = KeyRange(Section.VERSIONS, "bucket"), []
         everything = list(ranges.read_page(eu.index, wanted, 100, b"").changes)
@@ -183,12 +179,10 @@ def test_a_scan_finds_every_version_that_moves_between_tables(limit):
         assert len(everything) == 3 * len(KEYS)
         assert [each for each in found if each in everything] == everything
 
-    run_regions(scenario)
-
 
 @pytest.mark.parametrize("versioning", ["", "Enabled"])
-def test_the_operator_decides_gaps_that_may_be_old_deletions(versioning):
-    async def scenario(deployment, ap, eu, us):
+async def test_the_operator_decides_gaps_that_may_be_old_deletions(versioning):
+    async with empty_regions(THREE) as (deployment, ap, eu, us):
         await _share_bucket(eu, "deleted", "shared", versioning=versioning)
         await us.delete("deleted", name_of(us.newest("deleted")) if versioning else None)
         await eu.put("skipped")
@@ -209,23 +203,19 @@ def test_the_operator_decides_gaps_that_may_be_old_deletions(versioning):
             assert not region.newest("deleted")
             assert all(map(region.newest, ("skipped", "shared", "recent")))
 
-    run_regions(scenario, THREE)
 
-
-def test_an_old_overwrite_that_was_skipped_needs_no_decision():
-    async def scenario(deployment, eu, us):
+async def test_an_old_overwrite_that_was_skipped_needs_no_decision():
+    async with empty_regions() as (deployment, eu, us):
         await _share_bucket(eu, "key")
         await eu.put("key", etag="newer")
         _upgrade_days_later(deployment)
         assert (await us.verify()).result == "equal"
         assert us.newest("key").etag == "newer"
 
-    run_regions(scenario)
-
 
 @pytest.mark.parametrize("action", ["keep", "delete"])
-def test_a_bucket_that_was_deleted_long_ago_returns_only_on_request(action):
-    async def scenario(deployment, eu, us):
+async def test_a_bucket_that_was_deleted_long_ago_returns_only_on_request(action):
+    async with empty_regions() as (deployment, eu, us):
         await _share_bucket(eu, "key")
         await us.delete("key")
         await us.commit(commands.DeleteBucket, us.bucket.bucket_id, "bucket")
@@ -235,11 +225,9 @@ def test_a_bucket_that_was_deleted_long_ago_returns_only_on_request(action):
         assert (await _resolve(deployment, us, action)).result == "equal"
         assert bool(eu.bucket) == bool(us.bucket) == bool(us.newest("key")) == (action == "keep")
 
-    run_regions(scenario)
 
-
-def test_a_decision_cannot_delete_a_locked_version():
-    async def scenario(deployment, eu, _us):
+async def test_a_decision_cannot_delete_a_locked_version():
+    async with empty_regions() as (deployment, eu, _us):
         await _share_bucket(eu, versioning="Enabled")
         await eu.put("key", legal_hold=True)
         _upgrade_days_later(deployment)
@@ -247,11 +235,9 @@ def test_a_decision_cannot_delete_a_locked_version():
         assert (await _resolve(deployment, eu, "delete")).result == "undecided"
         assert eu.newest("key")
 
-    run_regions(scenario)
 
-
-def test_a_tombstone_outlives_the_next_clean_comparison_and_does_not_return():
-    async def scenario(deployment, eu, us):
+async def test_a_tombstone_outlives_the_next_clean_comparison_and_does_not_return():
+    async with empty_regions() as (deployment, eu, us):
         await _share_bucket(eu, "key")
         await eu.delete("key")
         await us.put("unreadable", Content(extents=(Extent(bytes(16), 1),)))
@@ -271,11 +257,9 @@ def test_a_tombstone_outlives_the_next_clean_comparison_and_does_not_return():
         assert find_tombstone(us.index, "bucket", "key")
         assert not find_tombstone(eu.index, "bucket", "key")
 
-    run_regions(scenario)
 
-
-def test_a_version_from_an_old_backup_does_not_undo_a_purged_deletion():
-    async def scenario(deployment, eu, us):
+async def test_a_version_from_an_old_backup_does_not_undo_a_purged_deletion():
+    async with empty_regions() as (deployment, eu, us):
         await _share_bucket(eu, "key")
         backup = us.index.scan_with_attachments(Table.OBJECTS, b"", 1)
         await eu.delete("key")
@@ -287,12 +271,10 @@ def test_a_version_from_an_old_backup_does_not_undo_a_purged_deletion():
         assert (await eu.verify()).result == "undecided"
         assert not eu.newest("key")
 
-    run_regions(scenario)
-
 
 @pytest.mark.parametrize("cause", ["not responding", "Upgrade that region", "paused"])
-def test_an_earlier_success_does_not_hide_a_peer_that_cannot_compare(cause):
-    async def scenario(_deployment, eu, us):
+async def test_an_earlier_success_does_not_hide_a_peer_that_cannot_compare(cause):
+    async with empty_regions() as (_deployment, eu, us):
         await _share_bucket(eu, "key")
         us.is_down, us.is_old_release = cause == "not responding", cause.startswith("Upgrade")
         await us.commit(pause_job, "region-comparison", is_paused=cause == "paused")
@@ -304,11 +286,9 @@ def test_an_earlier_success_does_not_hide_a_peer_that_cannot_compare(cause):
         await us.commit(pause_job, "region-comparison", is_paused=False)
         assert (await eu.verify()).result == "equal"
 
-    run_regions(scenario)
 
-
-def test_a_pass_that_began_before_the_request_does_not_count():
-    async def scenario(deployment, eu, us):
+async def test_a_pass_that_began_before_the_request_does_not_count():
+    async with empty_regions() as (deployment, eu, us):
         await _share_bucket(eu, "key")
         await request_comparison(eu.context)
         for _ in Section:
@@ -323,11 +303,9 @@ def test_a_pass_that_began_before_the_request_does_not_count():
             assert view_comparison(eu.context, token).result == "running" or not eu.newest("key")
         assert view_comparison(eu.context, token).result == "equal"
 
-    run_regions(scenario)
 
-
-def test_a_backlog_is_left_to_the_stream():
-    async def scenario(_deployment, eu, us):
+async def test_a_backlog_is_left_to_the_stream():
+    async with empty_regions() as (_deployment, eu, us):
         await _share_bucket(eu)
         await eu.put("key")
         await eu.set_stream_positions(eu.newest("key").hlc - 1)
@@ -336,11 +314,9 @@ def test_a_backlog_is_left_to_the_stream():
         assert "catch up" in view.regions[0].reason
         assert not us.newest("key")
 
-    run_regions(scenario)
 
-
-def test_invalid_requests_are_rejected():
-    async def scenario(deployment, eu, us):
+async def test_invalid_requests_are_rejected():
+    async with empty_regions() as (deployment, eu, us):
         for token in ("", "-1", "x", "9" * 5000):
             with pytest.raises(InvalidRequest, match="malformed"):
                 view_comparison(eu.context, token)
@@ -349,5 +325,3 @@ def test_invalid_requests_are_rejected():
         deployment.remove(us)
         with pytest.raises(InvalidRequest, match="No other regions"):
             await request_comparison(eu.context)
-
-    run_regions(scenario)

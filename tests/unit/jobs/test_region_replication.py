@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -146,32 +145,27 @@ def _stream(ports: _Ports, node: Node) -> RegionStream:
     )
 
 
-def test_a_region_that_was_away_for_long_is_told_within_two_seconds() -> None:
+async def test_a_region_that_was_away_for_long_is_told_within_two_seconds() -> None:
     """However often it was tried in vain."""
+    node, ports = Node(), _Ports()
+    ports.is_gone = True
+    stream = _stream(ports, node)
+    pauses_s = [await stream.step() for _ in range(20)]
+    node.tasks.close()
 
-    async def try_in_vain() -> list[float]:
-        node, ports = Node(), _Ports()
-        ports.is_gone = True
-        stream = _stream(ports, node)
-        pauses_s = [await stream.step() for _ in range(20)]
-        node.tasks.close()
-        return pauses_s
-
-    assert max(asyncio.run(try_in_vain())) <= 2
+    assert max(pauses_s) <= 2
 
 
-def test_a_region_of_another_release_is_told_nothing() -> None:
+async def test_a_region_of_another_release_is_told_nothing() -> None:
     """The operator is told what to do, and it is tried again."""
     ports = _OlderPorts()
     ports.put("object")
 
-    async def step() -> float:
-        node = Node()
-        pause_s = await _stream(ports, node).step()
-        node.tasks.close()
-        return pause_s
+    node = Node()
+    pause_s = await _stream(ports, node).step()
+    node.tasks.close()
 
-    assert asyncio.run(step()) > 0
+    assert pause_s > 0
     note = ports.log.index.read(lambda rows: stream_note(rows, "geo/eu", STATE_KEY))
     assert note is not None
     state = decode_state(note)
@@ -180,27 +174,24 @@ def test_a_region_of_another_release_is_told_nothing() -> None:
     assert not ports.known
 
 
-def test_a_comparison_that_begins_again_misses_nothing() -> None:
+async def test_a_comparison_that_begins_again_misses_nothing() -> None:
     """Also what the log let go of while the one before it was under way."""
     ports = _Ports()
     ports.put("before")
 
-    async def tell() -> None:
-        node = Node()
-        stream = _stream(ports, node)
-        while "before" not in ports.known:
-            await stream.step()
-        ports.put("meanwhile")
-        ports.first = len(ports.log.entries) + 1
-        while ports.state != "following":
-            await stream.step()
-        node.tasks.close()
-
-    asyncio.run(tell())
+    node = Node()
+    stream = _stream(ports, node)
+    while "before" not in ports.known:
+        await stream.step()
+    ports.put("meanwhile")
+    ports.first = len(ports.log.entries) + 1
+    while ports.state != "following":
+        await stream.step()
+    node.tasks.close()
     assert ports.known == {"before", "meanwhile"}
 
 
-def test_a_region_that_came_out_of_a_backup_gets_back_what_it_wrote_itself() -> None:
+async def test_a_region_that_came_out_of_a_backup_gets_back_what_it_wrote_itself() -> None:
     """Only others have that now, whose logs don't tell it."""
     ports = _Ports()
     ports.put("ours")
@@ -210,58 +201,53 @@ def test_a_region_that_came_out_of_a_backup_gets_back_what_it_wrote_itself() -> 
         while not await stream.step():
             pass
 
-    async def tell() -> None:
-        node = Node()
-        await follow(node)
-        backup = ports.heard
-        theirs = msgspec.structs.replace(metadata(), version_id=bytes(16), is_null_version=True)
-        place = 1, "bucket", "theirs"
-        ports.log.committed(MergeVersion(ports.log.new_id(), *place, theirs, Content(b"x")))
-        await follow(node)
-        assert "theirs" not in ports.known
-        ports.heard = backup
-        await follow(node)
-        node.tasks.close()
-
-    asyncio.run(tell())
+    node = Node()
+    await follow(node)
+    backup = ports.heard
+    theirs = msgspec.structs.replace(metadata(), version_id=bytes(16), is_null_version=True)
+    place = 1, "bucket", "theirs"
+    ports.log.committed(MergeVersion(ports.log.new_id(), *place, theirs, Content(b"x")))
+    await follow(node)
+    assert "theirs" not in ports.known
+    ports.heard = backup
+    await follow(node)
+    node.tasks.close()
     assert "theirs" in ports.known
 
 
-def test_the_lag_grows_while_a_region_cannot_be_reached() -> None:
+async def test_the_lag_grows_while_a_region_cannot_be_reached() -> None:
     """From the first write on that it hasn't got; a quiet time before that doesn't count."""
     ports = _Ports()
     ports.put("before")
 
-    async def scenario() -> list[tuple[bool, int]]:
-        node = Node()
-        stream = _stream(ports, node)
-        gateway = replace(node.gateway, index=ports.log.index)
-        watch = BacklogWatch(gateway, gateway.tasks, stream, ports)
-        seen = []
-
-        async def look_after(minutes: int) -> None:
-            node.clock.now_ms += minutes * 60_000
-            ports.log.now_ms = node.clock.now_ms - NOW_MS
-            while not await stream.step():
-                pass
-            await watch.check()
-            seen.append((ports.behind > 0, round(ports.lag_s / 60)))
-
-        await look_after(60)
-        ports.is_gone = True
-        await look_after(5)
-        ports.put("first")
-        await look_after(1)
-        await look_after(1)
-        ports.put("second")
-        await look_after(1)
-        ports.is_gone = False
-        await look_after(1)
-        node.tasks.close()
-        return seen
-
     nothing, waiting = (False, 0), True
-    assert asyncio.run(scenario()) == [
+    node = Node()
+    stream = _stream(ports, node)
+    gateway = replace(node.gateway, index=ports.log.index)
+    watch = BacklogWatch(gateway, gateway.tasks, stream, ports)
+    seen = []
+
+    async def look_after(minutes: int) -> None:
+        node.clock.now_ms += minutes * 60_000
+        ports.log.now_ms = node.clock.now_ms - NOW_MS
+        while not await stream.step():
+            pass
+        await watch.check()
+        seen.append((ports.behind > 0, round(ports.lag_s / 60)))
+
+    await look_after(60)
+    ports.is_gone = True
+    await look_after(5)
+    ports.put("first")
+    await look_after(1)
+    await look_after(1)
+    ports.put("second")
+    await look_after(1)
+    ports.is_gone = False
+    await look_after(1)
+    node.tasks.close()
+
+    assert seen == [
         nothing,
         nothing,
         *[(waiting, minutes) for minutes in (1, 2, 3)],
@@ -269,37 +255,35 @@ def test_the_lag_grows_while_a_region_cannot_be_reached() -> None:
     ]
 
 
-def test_a_region_that_is_filled_is_behind_until_it_has_everything() -> None:
+async def test_a_region_that_is_filled_is_behind_until_it_has_everything() -> None:
     """Since when it was away, though the log has gone on."""
     ports = _Ports()
     ports.put("before")
 
-    async def scenario() -> float:
-        node = Node()
-        stream = _stream(ports, node)
-        while not await stream.step():
-            pass
-        ports.put("meanwhile")
-        node.clock.now_ms += 60 * 60_000
-        ports.log.now_ms = node.clock.now_ms - NOW_MS
-        ports.put("lately")
-        ports.first = len(ports.log.entries) + 1
-        while ports.state != "filling":
-            await stream.step()
+    node = Node()
+    stream = _stream(ports, node)
+    while not await stream.step():
+        pass
+    ports.put("meanwhile")
+    node.clock.now_ms += 60 * 60_000
+    ports.log.now_ms = node.clock.now_ms - NOW_MS
+    ports.put("lately")
+    ports.first = len(ports.log.entries) + 1
+    while ports.state != "filling":
         await stream.step()
-        lag_s = ports.lag_s
-        while ports.state != "following":
-            await stream.step()
-        while not await stream.step():
-            pass
-        assert ports.lag_s == 0
-        node.tasks.close()
-        return lag_s
+    await stream.step()
+    lag_s = ports.lag_s
+    while ports.state != "following":
+        await stream.step()
+    while not await stream.step():
+        pass
+    assert ports.lag_s == 0
+    node.tasks.close()
 
-    assert round(asyncio.run(scenario()) / 60) == 60
+    assert round(lag_s / 60) == 60
 
 
-def test_a_version_says_whether_it_has_arrived() -> None:
+async def test_a_version_says_whether_it_has_arrived() -> None:
     """And what changed in place of it, too; also while the other region is filled."""
     ports = _Ports()
     ports.log.committed(JoinRegions(ports.log.new_id(), SETTINGS.region))
@@ -312,31 +296,29 @@ def test_a_version_says_whether_it_has_arrived() -> None:
             assert found is not None
             return arrival_status(snapshot, settings, bucket, key, found)
 
-    async def scenario() -> list[str | None]:
-        node = Node()
-        stream = _stream(ports, node)
-
-        async def follow() -> None:
-            while not await stream.step():
-                pass
-
-        ports.put("first")
-        seen = [status("first")]
-        await follow()
-        seen.append(status("first"))
-        ports.put("second")
-        seen += [status("first"), status("second")]
-        ports.first = len(ports.log.entries) + 1
-        while ports.state != "filling":
-            await stream.step()
-        seen.append(status("second"))
-        await follow()
-        seen.append(status("second"))
-        node.tasks.close()
-        return seen
-
     waits, is_there = "PENDING", "COMPLETED"
-    assert asyncio.run(scenario()) == [waits, is_there, is_there, waits, waits, is_there]
+    node = Node()
+    stream = _stream(ports, node)
+
+    async def follow() -> None:
+        while not await stream.step():
+            pass
+
+    ports.put("first")
+    seen = [status("first")]
+    await follow()
+    seen.append(status("first"))
+    ports.put("second")
+    seen += [status("first"), status("second")]
+    ports.first = len(ports.log.entries) + 1
+    while ports.state != "filling":
+        await stream.step()
+    seen.append(status("second"))
+    await follow()
+    seen.append(status("second"))
+    node.tasks.close()
+
+    assert seen == [waits, is_there, is_there, waits, waits, is_there]
 
 
 class _UpgradingPorts(_Ports):
@@ -359,7 +341,7 @@ class _UpgradingPorts(_Ports):
         return super().send_changes(batch)
 
 
-def test_entities_are_withheld_until_the_other_region_is_upgraded() -> None:
+async def test_entities_are_withheld_until_the_other_region_is_upgraded() -> None:
     """Objects pass meanwhile. A new leader then sends the entities, and no object again."""
     ports = _UpgradingPorts()
     ports.log.committed(RaiseClusterVersion(ports.log.new_id(), 4))
@@ -368,36 +350,31 @@ def test_entities_are_withheld_until_the_other_region_is_upgraded() -> None:
         while not await stream.step() or ports.state != "following":
             pass
 
-    async def tell() -> None:
-        node = Node()
-        stream = _stream(ports, node)
-        await follow(stream)
-        write = LAST_ACCESS_SETTING.write("bucket", b"document", "owner/policy")
-        ports.log.committed(PutEntities(ports.log.new_id(), (write,)))
-        ports.put("object")
-        await follow(stream)
-        assert ports.known == {"object"}
-        assert SentEntity not in ports.received
-        ports.version, ports.received = 4, []
-        for _ in range(2):
-            await follow(_stream(ports, node))
-        node.tasks.close()
-
-    asyncio.run(tell())
+    node = Node()
+    stream = _stream(ports, node)
+    await follow(stream)
+    write = LAST_ACCESS_SETTING.write("bucket", b"document", "owner/policy")
+    ports.log.committed(PutEntities(ports.log.new_id(), (write,)))
+    ports.put("object")
+    await follow(stream)
+    assert ports.known == {"object"}
+    assert SentEntity not in ports.received
+    ports.version, ports.received = 4, []
+    for _ in range(2):
+        await follow(_stream(ports, node))
+    node.tasks.close()
     assert ports.received == [SentEntity]
 
 
-def test_a_region_without_iam_records_is_noted_until_its_upgrade() -> None:
+async def test_a_region_without_iam_records_is_noted_until_its_upgrade() -> None:
     ports = _UpgradingPorts()
     ports.log.committed(RaiseClusterVersion(ports.log.new_id(), 5))
 
-    async def follow_upgrades() -> list[list[str]]:
-        node, noted = Node(), []
-        for version in (3, 4, 5):
-            ports.version = version
-            await _stream(ports, node).step()
-            noted.append(regions_without_iam_records(ports.log.index, [ports.name]))
-        node.tasks.close()
-        return noted
+    node, noted = Node(), []
+    for version in (3, 4, 5):
+        ports.version = version
+        await _stream(ports, node).step()
+        noted.append(regions_without_iam_records(ports.log.index, [ports.name]))
+    node.tasks.close()
 
-    assert asyncio.run(follow_upgrades()) == [[ports.name], [ports.name], []]
+    assert noted == [[ports.name], [ports.name], []]

@@ -31,7 +31,7 @@ from rucket.state.commands import (
     PutBucketConfiguration,
     PutUser,
 )
-from tests.unit.jobs.region_pair import LARGE, SMALL, run_pair
+from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
 
 UNMOUNTED = DeviceUnavailableError("the device is not mounted")
 ERRORS = UNMOUNTED, FileNotFoundError("blob"), CorruptionError("blob", "checksum mismatch")
@@ -41,23 +41,23 @@ each_version = pytest.mark.parametrize("version", [5, 6])
 
 @each_size
 @pytest.mark.parametrize("move_count", [1, 6])
-def test_a_version_is_sent_although_its_blob_is_replaced(size_bytes, move_count):
-    async def scenario(pair):
+async def test_a_version_is_sent_although_its_blob_is_replaced(size_bytes, move_count):
+    async with synced_pair() as pair:
         pair.put("key", size_bytes)
         pair.before_read = [lambda: pair.move("key")] * move_count
         await pair.run()
         assert pair.peer.objects == pair.objects
         assert await pair.claims_no_lag()
 
-    run_pair(scenario)
-
 
 @each_size
 @each_version
 @pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
 @pytest.mark.parametrize("source", ["log", "full sync"])
-def test_an_unreadable_version_stays_pending_across_restarts(size_bytes, version, error, source):
-    async def scenario(pair):
+async def test_an_unreadable_version_stays_pending_across_restarts(
+    size_bytes, version, error, source
+):
+    async with synced_pair(version) as pair:
         _, hlc = pair.put("key", size_bytes)
         pair.put("later")
         pair.errors["key"] = error
@@ -78,11 +78,9 @@ def test_an_unreadable_version_stays_pending_across_restarts(size_bytes, version
         assert await pair.claims_no_lag()
         assert (pair.gauges.lag_s, pair.gauges.pending_count) == (0, 0)
 
-    run_pair(scenario, version)
 
-
-def test_every_node_reports_a_pending_version_until_it_is_deleted():
-    async def scenario(pair):
+async def test_every_node_reports_a_pending_version_until_it_is_deleted():
+    async with synced_pair() as pair:
         pair.put("key")
         pair.put("later")
         pair.errors["key"] = UNMOUNTED
@@ -99,11 +97,9 @@ def test_every_node_reports_a_pending_version_until_it_is_deleted():
         await pair.run()
         assert await pair.claims_no_lag()
 
-    run_pair(scenario)
 
-
-def test_versions_that_remain_unreadable_do_not_starve_the_others():
-    async def scenario(pair):
+async def test_versions_that_remain_unreadable_do_not_starve_the_others():
+    async with synced_pair() as pair:
         for number in range(250):
             pair.put(str(number))
             pair.errors[str(number)] = UNMOUNTED
@@ -113,11 +109,9 @@ def test_versions_that_remain_unreadable_do_not_starve_the_others():
         assert list(pair.peer.objects) == ["249"]
         assert pair.gauges.pending_count == 249
 
-    run_pair(scenario)
 
-
-def test_a_transfer_is_repeated_after_a_transient_local_error():
-    async def scenario(pair):
+async def test_a_transfer_is_repeated_after_a_transient_local_error():
+    async with synced_pair() as pair:
         pair.put("key", LARGE)
         pair.errors["key"] = OverloadedError("too many open files")
         await pair.run(10)
@@ -125,11 +119,9 @@ def test_a_transfer_is_repeated_after_a_transient_local_error():
         await pair.run()
         assert pair.peer.objects == pair.objects
 
-    run_pair(scenario)
 
-
-def test_an_emptied_region_is_filled_although_the_sender_crashes_at_the_start():
-    async def scenario(pair):
+async def test_an_emptied_region_is_filled_although_the_sender_crashes_at_the_start():
+    async with synced_pair() as pair:
         pair.put("key")
         await pair.run()
         pair.peer.wipe()
@@ -140,11 +132,9 @@ def test_an_emptied_region_is_filled_although_the_sender_crashes_at_the_start():
         await pair.run()
         assert pair.peer.objects == pair.objects
 
-    run_pair(scenario)
 
-
-def test_a_region_that_returns_empty_between_two_handshakes_is_filled():
-    async def scenario(pair):
+async def test_a_region_that_returns_empty_between_two_handshakes_is_filled():
+    async with synced_pair() as pair:
         pair.put("before")
         await pair.run()
         pair.peer.wipe()
@@ -153,15 +143,13 @@ def test_a_region_that_returns_empty_between_two_handshakes_is_filled():
         await pair.run()
         assert pair.peer.objects == pair.objects
 
-    run_pair(scenario)
-
 
 @each_version
 @pytest.mark.parametrize("seed", range(15))
-def test_claims_hold_amid_random_faults(seed, version):
+async def test_claims_hold_amid_random_faults(seed, version):
     choices = random.Random(seed)
 
-    async def scenario(pair):
+    async with synced_pair(version) as pair:
         pair.fails_commit = lambda: choices.random() < 0.05
         for number in range(40):
             key = str(number)
@@ -188,13 +176,11 @@ def test_claims_hold_amid_random_faults(seed, version):
         assert pair.peer.objects == pair.objects
         assert await pair.claims_no_lag()
 
-    run_pair(scenario, version)
-
 
 @each_size
 @each_version
-def test_a_revocation_overtakes_versions_that_a_full_region_refuses(size_bytes, version):
-    async def scenario(pair):
+async def test_a_revocation_overtakes_versions_that_a_full_region_refuses(size_bytes, version):
+    async with synced_pair(version) as pair:
         pair.peer.is_full, pair.peer.others = True, []
         for number in range(10):
             pair.put(str(number), size_bytes)
@@ -209,11 +195,9 @@ def test_a_revocation_overtakes_versions_that_a_full_region_refuses(size_bytes, 
         await pair.run()
         assert pair.peer.objects == pair.objects
 
-    run_pair(scenario, version)
 
-
-def test_an_object_acl_overtakes_versions_that_a_full_region_refuses():
-    async def scenario(pair):
+async def test_an_object_acl_overtakes_versions_that_a_full_region_refuses():
+    async with synced_pair() as pair:
         pair.put("public")
         await pair.run()
         pair.peer.is_full = True
@@ -224,8 +208,6 @@ def test_an_object_acl_overtakes_versions_that_a_full_region_refuses():
         await pair.run()
         assert pair.peer.acls == {"public": b"private"}
         assert pair.status("refused") == "PENDING"
-
-    run_pair(scenario)
 
 
 def _peer_of(pair):
@@ -240,28 +222,24 @@ def _global_writes(pair):
 
 
 @each_size
-def test_a_global_write_that_cannot_be_read_is_not_acknowledged(size_bytes):
-    async def scenario(pair):
+async def test_a_global_write_that_cannot_be_read_is_not_acknowledged(size_bytes):
+    async with synced_pair() as pair:
         pair.errors["key"] = UNMOUNTED
         with pytest.raises(CommitUnknownError):
             await _global_writes(pair).replicate(*pair.put("key", size_bytes))
 
-    run_pair(scenario)
-
 
 @each_size
 @pytest.mark.parametrize("action", ["move", "put"])
-def test_a_global_write_waits_for_its_version_or_the_replacement(size_bytes, action):
-    async def scenario(pair):
+async def test_a_global_write_waits_for_its_version_or_the_replacement(size_bytes, action):
+    async with synced_pair() as pair:
         pair.before_read = [lambda: getattr(pair, action)("key")]
         await _global_writes(pair).replicate(*pair.put("key", size_bytes))
         assert pair.peer.objects == pair.objects
 
-    run_pair(scenario)
 
-
-def test_pushing_an_unreadable_key_fails():
-    async def scenario(pair):
+async def test_pushing_an_unreadable_key_fails():
+    async with synced_pair() as pair:
         pair.put("key")
         pair.errors["key"] = UNMOUNTED
         peer = _peer_of(pair)
@@ -269,13 +247,14 @@ def test_pushing_an_unreadable_key_fails():
         with pytest.raises(RegionUnreachableError):
             await keys.push(peer, "bucket", [ObjectRef("key")])
 
-    run_pair(scenario)
 
-
-def test_a_full_sync_sends_no_bucket_deletion_before_the_tombstones_of_its_objects(monkeypatch):
+async def test_a_full_sync_sends_no_bucket_deletion_before_the_tombstones_of_its_objects(
+    monkeypatch,
+):
     scan = FullSync.next
 
-    async def scenario(pair):
+    async with synced_pair() as pair:
+
         def delete_and_scan(full_sync, index):
             if full_sync.stage.name == "REMOVED_BUCKETS" and pair.objects.pop("key", None):
                 pair.apply(DeleteObject, 1, "key", bucket_name="bucket", region="us")
@@ -292,5 +271,3 @@ def test_a_full_sync_sends_no_bucket_deletion_before_the_tombstones_of_its_objec
         kinds = list(map(type, pair.peer.others))
         assert kinds[:3] == [SentBucket, SentRemoval, SentBucket]
         assert await pair.claims_no_lag()
-
-    run_pair(scenario)

@@ -261,37 +261,33 @@ def test_what_was_not_answered_is_sent_again_over_the_next_connection(
 
 
 @pytest.mark.parametrize("refusal", [MajorityLostError, StorageFullError, OverloadedError])
-def test_a_refused_retry_has_an_unknown_outcome(
+async def test_a_refused_retry_has_an_unknown_outcome(
     refusal: type[OperatingError], tmp_path: Path
 ) -> None:
     """The first attempt may still be committed. The refusal of a first attempt stays certain."""
+    received = asyncio.Event()
 
-    async def scenario() -> None:
-        received = asyncio.Event()
+    async def breaks_off(connection: Connection) -> None:
+        messages = list(await connection.receive())
+        connection.send(encode_hello(7))
+        while len(messages) < 2:
+            messages.extend(await connection.receive())
+        received.set()
+        connection.close()
 
-        async def breaks_off(connection: Connection) -> None:
-            messages = list(await connection.receive())
-            connection.send(encode_hello(7))
-            while len(messages) < 2:
-                messages.extend(await connection.receive())
-            received.set()
-            connection.close()
+    endpoint = str(tmp_path / "node.sock")
+    first = await UnixSockets().listen(endpoint, breaks_off)
+    async with _gateway(endpoint, timeout_s=120.0) as commits:
+        waiting = asyncio.ensure_future(commits.commit(_COMMAND))
+        await received.wait()
+        first.close()
+        second = await CommitServer(_Sink(refusal("refused")), UnixSockets()).listen(endpoint)
 
-        endpoint = str(tmp_path / "node.sock")
-        first = await UnixSockets().listen(endpoint, breaks_off)
-        async with _gateway(endpoint, timeout_s=120.0) as commits:
-            waiting = asyncio.ensure_future(commits.commit(_COMMAND))
-            await received.wait()
-            first.close()
-            second = await CommitServer(_Sink(refusal("refused")), UnixSockets()).listen(endpoint)
-
-            with pytest.raises(CommitUnknownError, match="may still succeed: refused"):
-                await waiting
-            with pytest.raises(refusal):
-                await commits.commit(_COMMAND)
-            second.close()
-
-    asyncio.run(scenario())
+        with pytest.raises(CommitUnknownError, match="may still succeed: refused"):
+            await waiting
+        with pytest.raises(refusal):
+            await commits.commit(_COMMAND)
+        second.close()
 
 
 def test_what_was_never_sent_is_no_repetition(

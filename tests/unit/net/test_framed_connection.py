@@ -45,56 +45,49 @@ class _Pipe(asyncio.Transport):
     piece_sizes=st.lists(st.integers(1, 30)),
     missing=st.integers(0, 3),
 )
-def test_pieces_make_the_messages_that_were_sent(
+async def test_pieces_make_the_messages_that_were_sent(
     messages: list[bytes], piece_sizes: list[int], missing: int
 ) -> None:
     """And what ends within a message is said to."""
+    sender, pipe = FramedConnection(), _Pipe()
+    sender.connection_made(pipe)
+    for message in messages:
+        sender.send(message)
+    sender.close()
+    stream = pipe.written[: len(pipe.written) - missing]
 
-    async def scenario() -> None:
-        sender, pipe = FramedConnection(), _Pipe()
-        sender.connection_made(pipe)
-        for message in messages:
-            sender.send(message)
-        sender.close()
-        stream = pipe.written[: len(pipe.written) - missing]
+    receiver = FramedConnection()
+    receiver.connection_made(_Pipe())
+    received = []
+    for size in [*piece_sizes, len(stream)]:
+        receiver.data_received(stream[:size])
+        stream = stream[size:]
+    receiver.connection_lost(None)
+    try:
+        while True:
+            received += await receiver.receive()
+    except ConnectionLostError as error:
+        is_torn = "in the middle of a message" in str(error)
 
-        receiver = FramedConnection()
-        receiver.connection_made(_Pipe())
-        received = []
-        for size in [*piece_sizes, len(stream)]:
-            receiver.data_received(stream[:size])
-            stream = stream[size:]
-        receiver.connection_lost(None)
-        try:
-            while True:
-                received += await receiver.receive()
-        except ConnectionLostError as error:
-            is_torn = "in the middle of a message" in str(error)
-
-        assert is_torn == (received != messages) == bool(missing and messages)
-        assert received == messages[: len(received)]
-
-    asyncio.run(scenario())
+    assert is_torn == (received != messages) == bool(missing and messages)
+    assert received == messages[: len(received)]
 
 
-def test_who_reads_nothing_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_who_reads_nothing_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
     """What waits for it doesn't fill the memory, and doesn't hold the connection open."""
     monkeypatch.setattr(framed_connection, "_UNSENT_BYTES_MAX", 2 * 1024 * 1024)
 
-    async def scenario() -> None:
-        loop = asyncio.get_running_loop()
-        ours, theirs = socket.socketpair()
-        with theirs:
-            _, connection = await loop.create_unix_connection(FramedConnection, sock=ours)
-            piece = bytes(1024 * 1024)
-            async with asyncio.timeout(20):
-                while not connection.transport.is_closing():
-                    connection.send(piece)
-                    await asyncio.sleep(0)
-                with pytest.raises(ConnectionLostError):
-                    await connection.receive()
-
-    asyncio.run(scenario())
+    loop = asyncio.get_running_loop()
+    ours, theirs = socket.socketpair()
+    with theirs:
+        _, connection = await loop.create_unix_connection(FramedConnection, sock=ours)
+        piece = bytes(1024 * 1024)
+        async with asyncio.timeout(20):
+            while not connection.transport.is_closing():
+                connection.send(piece)
+                await asyncio.sleep(0)
+            with pytest.raises(ConnectionLostError):
+                await connection.receive()
 
 
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])

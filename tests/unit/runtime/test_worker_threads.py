@@ -25,17 +25,13 @@ class _CallsWithLateOnes(deque[Any]):
             raise
 
 
-def test_a_call_that_comes_while_the_last_thread_turns_idle_is_made() -> None:
+async def test_a_call_that_comes_while_the_last_thread_turns_idle_is_made() -> None:
     """Though whoever made it saw nobody to wake."""
-
-    async def main() -> None:
-        loop = asyncio.get_running_loop()
-        late: asyncio.Future[int] = loop.create_future()
-        threads = WorkerThreads(loop, 1)
-        threads._calls = calls = _CallsWithLateOnes()
-        await threads.call(calls.late.append, ((late, abs, (-2,)),))
-        async with asyncio.timeout(10):
-            assert await late == 2
-        threads.close()
-
-    asyncio.run(main())
+    loop = asyncio.get_running_loop()
+    late: asyncio.Future[int] = loop.create_future()
+    threads = WorkerThreads(loop, 1)
+    threads._calls = calls = _CallsWithLateOnes()
+    await threads.call(calls.late.append, ((late, abs, (-2,)),))
+    async with asyncio.timeout(10):
+        assert await late == 2
+    threads.close()

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 from dataclasses import replace
-from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from rucket.model.region_messages import Batch, Result, decode_message, encode_message
@@ -27,7 +24,7 @@ from rucket.store.backups.row_chunks import split_into_chunks
 from tests.unit.fakes import SETTINGS, FakeClock, FakeCommits, FakeIndex, FakeRandom, Node
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Callable, Sequence
 
     from rucket.model.records import Record
     from rucket.service.geo.restoring import RestoreReport
@@ -171,25 +168,3 @@ async def settle(*sites: Site) -> None:
             assert [site.problems() for site in sites] == [[] for _ in sites]
             return
     raise AssertionError("the regions keep sending messages")
-
-
-def with_sites(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Runs an asynchronous test whose first parameter is a `Sites`."""
-
-    @wraps(test)
-    def run(**arguments: Any) -> None:
-        async def main() -> None:
-            sites = Sites()
-            try:
-                await test(sites, **arguments)
-            finally:
-                for site in sites.all:
-                    site.node.tasks.close()
-
-        asyncio.run(main())
-
-    signature = inspect.signature(test)
-    parameters = list(signature.parameters.values())[1:]
-    run.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
-    del run.__wrapped__
-    return run

@@ -40,7 +40,7 @@ from rucket.state.rows import Codec
 from rucket.state.service_keys import ServiceKeyRecord
 from rucket.state.session_kinds import SessionKey
 from tests.unit.fakes import ROOT, SETTINGS, FakeIndex
-from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Site, Sites, settle
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -149,7 +149,6 @@ def _assert_has(site: Site, source: Site, kind: EntityKind[Any], key: EntityKey)
 
 
 @each_kind
-@with_sites
 async def test_an_entity_is_stored_and_replicated(sites: Sites, kind: EntityKind[Any]) -> None:
     """It reaches another region through the log."""
     eu, us = await sites.add("eu"), await sites.add("us")
@@ -162,7 +161,6 @@ async def test_an_entity_is_stored_and_replicated(sites: Sites, kind: EntityKind
 
 
 @each_kind
-@with_sites
 async def test_an_entity_is_part_of_a_full_sync(sites: Sites, kind: EntityKind[Any]) -> None:
     """It reaches another region without the log."""
     eu, us = await sites.add("eu"), await sites.add("us")
@@ -174,7 +172,6 @@ async def test_an_entity_is_part_of_a_full_sync(sites: Sites, kind: EntityKind[A
 
 
 @each_kind
-@with_sites
 async def test_an_entity_is_backed_up_and_restored(sites: Sites, kind: EntityKind[Any]) -> None:
     """It keeps its timestamp."""
     source, target = await sites.add("eu"), await sites.add()
@@ -186,7 +183,6 @@ async def test_an_entity_is_backed_up_and_restored(sites: Sites, kind: EntityKin
 
 
 @each_kind
-@with_sites
 async def test_a_tombstone_is_synced_and_keeps_an_older_value_out(
     sites: Sites, kind: EntityKind[Any]
 ) -> None:
@@ -243,7 +239,6 @@ def test_verify_checks_the_key_and_the_value(kind: EntityKind[Any]) -> None:
 
 
 @each_kind
-@with_sites
 async def test_nothing_is_stored_before_the_cluster_version_allows_it(
     sites: Sites, kind: EntityKind[Any]
 ) -> None:
@@ -258,7 +253,6 @@ async def test_nothing_is_stored_before_the_cluster_version_allows_it(
     assert site.index.scan(Table.ENTITIES, b"", None, 1) == []
 
 
-@with_sites
 async def test_an_unknown_kind_is_refused_everywhere(sites: Sites) -> None:
     """A sender keeps the entity, and `verify` reports a newer format instead of damage."""
     site = await sites.add("eu")
@@ -271,7 +265,6 @@ async def test_an_unknown_kind_is_refused_everywhere(sites: Sites) -> None:
         decode_row(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))
 
 
-@with_sites
 async def test_an_entity_from_the_future_has_to_wait(sites: Sites) -> None:
     """Otherwise it would outrank a later local write."""
     site = await sites.add("eu")
@@ -290,7 +283,6 @@ REWRITTEN = {
 
 
 @each_kind
-@with_sites
 async def test_only_a_restriction_is_written_again(sites: Sites, kind: EntityKind[Any]) -> None:
     site = await sites.add("eu")
     key = await _write_sample(site, kind)

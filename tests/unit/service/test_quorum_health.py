@@ -22,25 +22,21 @@ class _SilentRegion(FakeCluster):
         await self.answer
 
 
-def test_a_node_that_nobody_hears_isnt_ready() -> None:
+async def test_a_node_that_nobody_hears_isnt_ready() -> None:
     """Though not at once: an election takes a while, too. Then until somebody answers."""
+    clock, region, tasks = FakeClock(), _SilentRegion(), AsyncioTasks(1)
+    pulse = QuorumHealth(region, tasks, clock)
 
-    async def scenario() -> None:
-        clock, region, tasks = FakeClock(), _SilentRegion(), AsyncioTasks(1)
-        pulse = QuorumHealth(region, tasks, clock)
+    assert pulse.has_quorum()
+    clock.now_ms += round(WAIT_S_MAX * 1000)
+    assert not pulse.has_quorum()
 
-        assert pulse.has_quorum()
-        clock.now_ms += round(WAIT_S_MAX * 1000)
-        assert not pulse.has_quorum()
+    region.answer.set_exception(CommitUnknownError("no answer in time"))
+    await asyncio.sleep(0.01)
+    assert not pulse.has_quorum()
 
-        region.answer.set_exception(CommitUnknownError("no answer in time"))
-        await asyncio.sleep(0.01)
-        assert not pulse.has_quorum()
-
-        region.answer = asyncio.get_running_loop().create_future()
-        region.answer.set_result(None)
-        await asyncio.sleep(0.01)
-        assert pulse.has_quorum()
-        tasks.close()
-
-    asyncio.run(scenario())
+    region.answer = asyncio.get_running_loop().create_future()
+    region.answer.set_result(None)
+    await asyncio.sleep(0.01)
+    assert pulse.has_quorum()
+    tasks.close()

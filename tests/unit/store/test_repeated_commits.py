@@ -100,41 +100,37 @@ async def _node(directory: Path) -> AsyncIterator[tuple[Store, SqliteIndex, Asyn
     [(100, Committed), (OUTCOME_COUNT_MIN + 2048, CommitUnknownError)],
     ids=["soon", "late"],
 )
-def test_a_write_whose_answer_got_lost_happens_once_however_late_it_is_repeated(
+async def test_a_write_whose_answer_got_lost_happens_once_however_late_it_is_repeated(
     tmp_path: Path, others: int, expected: type[object]
 ) -> None:
     """Another client has written the key meanwhile, and that must stay. Repeated soon, the write
     gets its answer; repeated when the answer is no longer kept, it is told so.
     """
+    async with _node(tmp_path) as (store, index, tasks):
+        server = _ForgetfulServer(store)
+        endpoint = str(tmp_path / "node.sock")
+        listener = await server.listen(endpoint)
+        gateway = RemoteCommits(UnixSockets(), endpoint, tasks, 60.0)
+        gateway.start()
+        await store.commit(CreateBucket(_id(1), "bucket", "owner"))
+        stalled = asyncio.ensure_future(gateway.commit(_put(2)))
+        while store.applied_sequence_number < 2:
+            await asyncio.sleep(0.01)
+        await store.commit(_put(3))
+        for first in range(4, others + 4, _COMMITS_AT_ONCE):
+            numbers = range(first, min(first + _COMMITS_AT_ONCE, others + 4))
+            await asyncio.gather(*(store.commit(ForgetGarbage(_id(n), ())) for n in numbers))
+        assert not stalled.done()
 
-    async def scenario() -> None:
-        async with _node(tmp_path) as (store, index, tasks):
-            server = _ForgetfulServer(store)
-            endpoint = str(tmp_path / "node.sock")
-            listener = await server.listen(endpoint)
-            gateway = RemoteCommits(UnixSockets(), endpoint, tasks, 60.0)
-            gateway.start()
-            await store.commit(CreateBucket(_id(1), "bucket", "owner"))
-            stalled = asyncio.ensure_future(gateway.commit(_put(2)))
-            while store.applied_sequence_number < 2:
-                await asyncio.sleep(0.01)
-            await store.commit(_put(3))
-            for first in range(4, others + 4, _COMMITS_AT_ONCE):
-                numbers = range(first, min(first + _COMMITS_AT_ONCE, others + 4))
-                await asyncio.gather(*(store.commit(ForgetGarbage(_id(n), ())) for n in numbers))
-            assert not stalled.done()
+        server.is_answering = True
+        server.connections[0].close()
+        (answer,) = await asyncio.gather(stalled, return_exceptions=True)
 
-            server.is_answering = True
-            server.connections[0].close()
-            (answer,) = await asyncio.gather(stalled, return_exceptions=True)
-
-            with index.snapshot() as snapshot:
-                found = find_object(snapshot, 1, "key")
-            assert found is not None
-            assert found.etag == "etag-3"
-            assert isinstance(answer, expected)
-            assert isinstance(await gateway.commit(_put(10**9)), Committed)
-            gateway.close()
-            listener.close()
-
-    asyncio.run(scenario())
+        with index.snapshot() as snapshot:
+            found = find_object(snapshot, 1, "key")
+        assert found is not None
+        assert found.etag == "etag-3"
+        assert isinstance(answer, expected)
+        assert isinstance(await gateway.commit(_put(10**9)), Committed)
+        gateway.close()
+        listener.close()

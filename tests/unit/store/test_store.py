@@ -106,21 +106,17 @@ def _put(number: int, key: str, condition: WriteCondition = WriteCondition()) ->
     return PutObject(_id(number), 1, key, metadata, Content(b"x"), condition)
 
 
-def test_an_acknowledged_command_can_be_read_at_once(tmp_path: Path) -> None:
+async def test_an_acknowledged_command_can_be_read_at_once(tmp_path: Path) -> None:
     """The index is committed before the answer."""
+    async with _running(tmp_path) as (store, index, _):
+        await store.commit(CreateBucket(_id(1), "bucket", "owner"))
+        outcome = await store.commit(_put(2, "key"))
 
-    async def scenario() -> None:
-        async with _running(tmp_path) as (store, index, _):
-            await store.commit(CreateBucket(_id(1), "bucket", "owner"))
-            outcome = await store.commit(_put(2, "key"))
-
-            assert isinstance(outcome, Committed)
-            with index.snapshot() as snapshot:
-                found = find_object(snapshot, 1, "key")
-            assert found is not None
-            assert (found.etag, found.version_id, found.hlc) == ("etag-2", _id(2), outcome.hlc)
-
-    asyncio.run(scenario())
+        assert isinstance(outcome, Committed)
+        with index.snapshot() as snapshot:
+            found = find_object(snapshot, 1, "key")
+        assert found is not None
+        assert (found.etag, found.version_id, found.hlc) == ("etag-2", _id(2), outcome.hlc)
 
 
 def test_a_command_with_the_same_commit_id_happens_once(tmp_path: Path) -> None:
@@ -281,15 +277,12 @@ def test_the_log_is_kept_for_who_needs_it(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "payload", [b"", b"\x01", b"\x01\xc1", b"\x02abc", b"\x01\x93\x01\x02\x03"]
 )
-def test_bytes_that_are_no_command_are_refused(tmp_path: Path, payload: bytes) -> None:
+async def test_bytes_that_are_no_command_are_refused(tmp_path: Path, payload: bytes) -> None:
     """And never reach the log, where they would stop every restart."""
     answers: list[Outcome | OperatingError] = []
 
-    async def scenario() -> None:
-        async with _running(tmp_path) as (store, _, _):
-            store.submit(payload, answers.append)
-
-    asyncio.run(scenario())
+    async with _running(tmp_path) as (store, _, _):
+        store.submit(payload, answers.append)
 
     assert len(answers) == 1
     assert isinstance(answers[0], OperatingError)
@@ -315,59 +308,55 @@ class _FailingIndex(SqliteIndex):
                 raise self.trouble
 
 
-def test_an_index_without_room_takes_what_is_in_the_log_later(tmp_path: Path) -> None:
+async def test_an_index_without_room_takes_what_is_in_the_log_later(tmp_path: Path) -> None:
     """Whoever waits is told that it isn't known yet, and so is who asks again; others are refused,
     and so is who has to see all that other nodes may have answered by now; nothing happens twice,
     and all of it is there when there is room again, even if the disk fails once in between.
     """
+    tasks = AsyncioTasks(2)
+    disk = OsDisk()
+    wal = Wal(disk, str(tmp_path / "wal"), tasks, SystemClock(), SystemRandom(), 1 << 20)
+    wal.open()
+    index = _FailingIndex(str(tmp_path / "index.db"), disk)
+    lease = ReadLease()
+    store = Store(wal, index, tasks, SystemClock(), lease=lease)
+    store.recover()
+    task = asyncio.ensure_future(store.run())
+    await store.commit(CreateBucket(_id(1), "bucket", "owner"))
+    index.trouble = StorageFullError("no room left")
+    only_if_new = WriteCondition(if_none_match=("*",))
 
-    async def scenario() -> None:
-        tasks = AsyncioTasks(2)
-        disk = OsDisk()
-        wal = Wal(disk, str(tmp_path / "wal"), tasks, SystemClock(), SystemRandom(), 1 << 20)
-        wal.open()
-        index = _FailingIndex(str(tmp_path / "index.db"), disk)
-        lease = ReadLease()
-        store = Store(wal, index, tasks, SystemClock(), lease=lease)
-        store.recover()
-        task = asyncio.ensure_future(store.run())
-        await store.commit(CreateBucket(_id(1), "bucket", "owner"))
-        index.trouble = StorageFullError("no room left")
-        only_if_new = WriteCondition(if_none_match=("*",))
-
-        with pytest.raises(CommitUnknownError, match="the disk is full"):
-            await store.commit(_put(2, "key", only_if_new))
-        with pytest.raises(StorageFullError):
-            await store.commit(_put(3, "other"))
-        with pytest.raises(
-            CommitUnknownError, match="the disk is full"
-        ):  # it is in the log, and will happen
-            await store.commit(_put(2, "key", only_if_new))
-        with pytest.raises(StorageFullError):
-            await store.read_barrier()
-        lease.extend_until(1.0)
-        assert not lease.is_valid(0.5), "gateways would read without asking"
-        assert not store.is_ready()
-        assert store.applied_sequence_number == 1
-        await store.flush()
-        index.trouble, failures_before = DeviceError("disk I/O error"), index.failure_count
-        while index.failure_count == failures_before:
-            await asyncio.sleep(0.01)
-        index.trouble = None
-        async with asyncio.timeout(5):
-            while not store.is_ready():
-                await asyncio.sleep(0.01)
-
+    with pytest.raises(CommitUnknownError, match="the disk is full"):
+        await store.commit(_put(2, "key", only_if_new))
+    with pytest.raises(StorageFullError):
+        await store.commit(_put(3, "other"))
+    with pytest.raises(
+        CommitUnknownError, match="the disk is full"
+    ):  # it is in the log, and will happen
+        await store.commit(_put(2, "key", only_if_new))
+    with pytest.raises(StorageFullError):
         await store.read_barrier()
-        lease.extend_until(1.0)
-        assert lease.is_valid(0.5)
-        assert isinstance(await store.commit(_put(2, "key", only_if_new)), Committed)
-        assert isinstance(await store.commit(_put(3, "other")), Committed)
-        assert store.applied_sequence_number == 3
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
-        tasks.close()
-        index.close()
-        wal.close()
+    lease.extend_until(1.0)
+    assert not lease.is_valid(0.5), "gateways would read without asking"
+    assert not store.is_ready()
+    assert store.applied_sequence_number == 1
+    await store.flush()
+    index.trouble, failures_before = DeviceError("disk I/O error"), index.failure_count
+    while index.failure_count == failures_before:
+        await asyncio.sleep(0.01)
+    index.trouble = None
+    async with asyncio.timeout(5):
+        while not store.is_ready():
+            await asyncio.sleep(0.01)
 
-    asyncio.run(scenario())
+    await store.read_barrier()
+    lease.extend_until(1.0)
+    assert lease.is_valid(0.5)
+    assert isinstance(await store.commit(_put(2, "key", only_if_new)), Committed)
+    assert isinstance(await store.commit(_put(3, "other")), Committed)
+    assert store.applied_sequence_number == 3
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    tasks.close()
+    index.close()
+    wal.close()

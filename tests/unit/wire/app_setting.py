@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -11,8 +10,6 @@ from tests.unit.fakes import ALICE, BOB, ROOT, Node
 from tests.unit.in_process_client import Client
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from rucket.wire.s3.protocol.request_observer import RequestReport
 
 
@@ -45,12 +42,3 @@ class Setting:
         self.alice = Client(application, ALICE)
         self.bob = Client(application, BOB)
         self.nobody = Client(application, None)
-
-
-def run(scenario: Callable[[Setting], Awaitable[None]]) -> None:
-    """Runs a scenario against a node of its own."""
-
-    async def body() -> None:
-        await scenario(Setting())
-
-    asyncio.run(body())

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from dataclasses import replace
-from functools import wraps
 
 from rucket.jobs.audit_delivery import AuditDelivery
 from rucket.model.errors import DeliveryFailedError
@@ -66,11 +64,3 @@ class World:
         while await self.delivery(sink, name).step():
             pass
         return sink.records
-
-
-def in_loop(test):
-    @wraps(test)
-    def run(*arguments, **named):
-        asyncio.run(test(*arguments, **named))
-
-    return run

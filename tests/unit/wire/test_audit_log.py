@@ -20,12 +20,11 @@ from rucket.state.commands import (
 )
 from tests.unit.fakes import ALICE, ROOT
 from tests.unit.in_process_client import Client
-from tests.unit.wire.audited_world import Sink, World, in_loop
+from tests.unit.wire.audited_world import Sink, World
 from tests.unit.wire.encryption_requests import SSE_C
 from tests.unit.wire.key_callers import Caller, allow
 
 
-@in_loop
 async def test_a_record_says_who_did_what_from_where_and_which_policy_decided():
     world = World()
     statement = {"Sid": "NoBob", "Effect": "Deny", "Principal": "*", "Action": "s3:GetObject"}
@@ -48,7 +47,6 @@ async def test_a_record_says_who_did_what_from_where_and_which_policy_decided():
     assert (record["result"]["status"], record["result"]["error"]) == (403, "AccessDenied")
 
 
-@in_loop
 async def test_only_changes_that_took_effect_are_recorded_and_each_sink_gets_them():
     world = World()
     for client in (world.alice, world.alice, world.bob):
@@ -68,7 +66,6 @@ async def test_only_changes_that_took_effect_are_recorded_and_each_sink_gets_the
     assert await world.changes("webhook") == changes
 
 
-@in_loop
 async def test_a_change_is_sent_again_until_its_delivery_is_committed():
     world, sink = World(), Sink()
     await world.alice.request("PUT", "/photos")
@@ -84,7 +81,6 @@ async def test_a_change_is_sent_again_until_its_delivery_is_committed():
     assert await world.changes() == sink.records
 
 
-@in_loop
 async def test_no_record_contains_a_secret():
     world = World()
     secret = "chosen-secret-key"
@@ -106,7 +102,6 @@ async def test_no_record_contains_a_secret():
         assert hidden not in json.dumps(records)
 
 
-@in_loop
 async def test_a_wrong_signature_is_not_attributed_to_the_owner_of_the_key():
     world = World()
     await Client(world.application, replace(ALICE, secret_access_key="guess")).request("GET", "/")
@@ -116,7 +111,6 @@ async def test_a_wrong_signature_is_not_attributed_to_the_owner_of_the_key():
     assert record["actor"] == {"type": "unauthenticated", "access_key_id": "ALICEKEY"}
 
 
-@in_loop
 async def test_a_full_queue_drops_and_counts_requests_but_no_changes():
     world = World(queue_bytes_max=2000)
     for number in range(10):
@@ -129,7 +123,6 @@ async def test_a_full_queue_drops_and_counts_requests_but_no_changes():
 @pytest.mark.parametrize(
     ("scope", "statuses"), [("all", [200, 200, 403]), ("writes", [200, 403]), ("none", [])]
 )
-@in_loop
 async def test_the_setting_selects_requests(scope, statuses):
     world = World(scope)
     await world.alice.request("PUT", "/photos")
@@ -141,7 +134,6 @@ async def test_the_setting_selects_requests(scope, statuses):
     assert len(await world.changes()) == 1
 
 
-@in_loop
 async def test_older_nodes_never_receive_an_envelope():
     world = World()
     world.node.index.put(Table.META, CLUSTER_VERSION, (4).to_bytes(2))
@@ -159,7 +151,6 @@ def test_readers_of_the_log_see_the_enclosed_command():
         decode_command(encode_command(Audited(bytes(16), envelope, b"{}", ())))
 
 
-@in_loop
 async def test_a_session_can_be_traced_back_to_the_service_key_that_obtained_it():
     world = World()
     gateway = world.gateway

@@ -14,7 +14,7 @@ from rucket.store.index.offloading_reader import COLD_PERIOD_S, OffloadingIndexR
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, FakeIndex
 from tests.unit.in_process_client import Client
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 
 if TYPE_CHECKING:
     from rucket.ports.index import Row, Snapshot
@@ -80,65 +80,59 @@ class _ColdIndex(FakeIndex):
         ("GET", "/cold?uploads"),
     ],
 )
-def test_a_cold_page_of_the_index_holds_up_nobody_else(method: str, target: str) -> None:
+async def test_a_cold_page_of_the_index_holds_up_nobody_else(method: str, target: str) -> None:
     """Requests that don't need it are answered while the disk is being read."""
+    setting = Setting()
+    await setting.alice.request("PUT", "/cold")
+    await setting.alice.request("PUT", "/warm")
+    await setting.alice.request("PUT", "/cold/key", b"cold")
+    await setting.alice.request("PUT", "/warm/key", b"warm")
+    index, disk = setting.node.index, _Disk()
+    index.__class__ = _ColdIndex
+    assert isinstance(index, _ColdIndex)
+    index.disk = disk
+    patient = OffloadingIndexReader(lambda: index, setting.node.clock, disk.read_count)
+    gateway = replace(setting.node.gateway, offloading_index=patient)
+    client = Client(make_app(gateway, setting.records), ALICE)
 
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/cold")
-        await setting.alice.request("PUT", "/warm")
-        await setting.alice.request("PUT", "/cold/key", b"cold")
-        await setting.alice.request("PUT", "/warm/key", b"warm")
-        index, disk = setting.node.index, _Disk()
-        index.__class__ = _ColdIndex
-        assert isinstance(index, _ColdIndex)
-        index.disk = disk
-        patient = OffloadingIndexReader(lambda: index, setting.node.clock, disk.read_count)
-        gateway = replace(setting.node.gateway, offloading_index=patient)
-        client = Client(make_app(gateway, setting.records), ALICE)
+    slow = asyncio.ensure_future(client.request(method, target))
+    await asyncio.to_thread(disk.is_asked.wait, _WAIT_S_MAX)
+    other = await client.request("GET", "/warm/key")
+    disk.answers.set()
 
-        slow = asyncio.ensure_future(client.request(method, target))
-        await asyncio.to_thread(disk.is_asked.wait, _WAIT_S_MAX)
-        other = await client.request("GET", "/warm/key")
-        disk.answers.set()
-
-        assert other.body == b"warm"
-        assert (await slow).status == 200
-        assert not disk.is_late
-
-    run(scenario)
+    assert other.body == b"warm"
+    assert (await slow).status == 200
+    assert not disk.is_late
 
 
-def test_threads_are_asked_only_while_pages_come_from_the_disk() -> None:
+async def test_threads_are_asked_only_while_pages_come_from_the_disk() -> None:
     """From the start on, and again when the loop had to wait, until all has been in memory for a
     while.
     """
+    setting = Setting()
+    clock, counts = setting.node.clock, {"loop": 7, "thread": 0}
+    name = "loop"
+    patient = OffloadingIndexReader(lambda: setting.node.index, clock, lambda: counts[name])
+    watched = patient.watch(setting.node.index)
 
-    async def scenario(setting: Setting) -> None:
-        clock, counts = setting.node.clock, {"loop": 7, "thread": 0}
-        name = "loop"
-        patient = OffloadingIndexReader(lambda: setting.node.index, clock, lambda: counts[name])
-        watched = patient.watch(setting.node.index)
+    def read_cold(_: Snapshot) -> None:
+        counts["thread"] += 1
 
-        def read_cold(_: Snapshot) -> None:
-            counts["thread"] += 1
+    def wait(seconds: float) -> bool:
+        clock.now_ms += round(seconds * 1000)
+        return patient.is_needed()
 
-        def wait(seconds: float) -> bool:
-            clock.now_ms += round(seconds * 1000)
-            return patient.is_needed()
-
-        assert wait(COLD_PERIOD_S / 2)
-        name = "thread"
-        patient.read(read_cold)
-        name = "loop"
-        assert wait(COLD_PERIOD_S * 0.9)
-        patient.read(lambda _: None)
-        assert not wait(COLD_PERIOD_S * 0.2)
-        counts["loop"] += 1  # a blob that wasn't in memory
-        watched.read(lambda _: None)
-        assert not wait(1)
-        with watched.snapshot():
-            counts["loop"] += 1
-        assert wait(1)
-        assert not wait(COLD_PERIOD_S)
-
-    run(scenario)
+    assert wait(COLD_PERIOD_S / 2)
+    name = "thread"
+    patient.read(read_cold)
+    name = "loop"
+    assert wait(COLD_PERIOD_S * 0.9)
+    patient.read(lambda _: None)
+    assert not wait(COLD_PERIOD_S * 0.2)
+    counts["loop"] += 1  # a blob that wasn't in memory
+    watched.read(lambda _: None)
+    assert not wait(1)
+    with watched.snapshot():
+        counts["loop"] += 1
+    assert wait(1)
+    assert not wait(COLD_PERIOD_S)

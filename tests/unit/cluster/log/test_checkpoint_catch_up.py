@@ -1,6 +1,5 @@
 """A node whose log starts at a checkpoint can backfill another node."""
 
-import asyncio
 from contextlib import closing
 from functools import partial
 from types import SimpleNamespace
@@ -83,69 +82,57 @@ class Node:
 
 
 @pytest.fixture
-def run(tmp_path):
-    """Runs a scenario with two empty nodes and a source that has only an index."""
-
-    async def main(scenario):
-        log = AppliedLog()
-        log.make_bucket()
-        with closing(AsyncioTasks(1)) as tasks:
-            indexes = {"source": log.index, "second": FakeIndex(), "third": FakeIndex()}
-            await scenario(*(Node(tmp_path / name, tasks, each) for name, each in indexes.items()))
-
-    return lambda scenario: asyncio.run(main(scenario))
+async def nodes(tmp_path):
+    """A source that has only an index, and two empty nodes."""
+    log = AppliedLog()
+    log.make_bucket()
+    with closing(AsyncioTasks(1)) as tasks:
+        indexes = {"source": log.index, "second": FakeIndex(), "third": FakeIndex()}
+        yield [Node(tmp_path / name, tasks, each) for name, each in indexes.items()]
 
 
-def test_a_node_passes_on_the_checkpoint_that_it_installed(run):
-    async def scenario(source, second, third):
-        source.checkpoints.take()
-        assert await second.fetch_from(source)
+async def test_a_node_passes_on_the_checkpoint_that_it_installed(nodes):
+    source, second, third = nodes
+    source.checkpoints.take()
+    assert await second.fetch_from(source)
 
-        assert await third.fetch_from(second)
+    assert await third.fetch_from(second)
 
-        assert third.index.read(dump) == source.index.read(dump)
-        assert not await third.fetch_from(second), "the same checkpoint was installed again"
-        assert not third.catch_up.problem
-        assert await third.job.step() == 0
-
-    run(scenario)
+    assert third.index.read(dump) == source.index.read(dump)
+    assert not await third.fetch_from(second), "the same checkpoint was installed again"
+    assert not third.catch_up.problem
+    assert await third.job.step() == 0
 
 
-def test_a_different_history_is_detected_at_the_checkpoint(run):
-    async def scenario(source, *_):
-        source.checkpoints.take()
+async def test_a_different_history_is_detected_at_the_checkpoint(nodes):
+    source, *_ = nodes
+    source.checkpoints.take()
 
-        await source.catch_up.serve_fetch("other", Fetch(source.last, source.last_hlc + 1))
+    await source.catch_up.serve_fetch("other", Fetch(source.last, source.last_hlc + 1))
 
-        assert "differs" in source.sent.pop().trouble
-
-    run(scenario)
+    assert "differs" in source.sent.pop().trouble
 
 
-def test_a_node_without_a_checkpoint_reports_that_and_creates_one(run):
-    async def scenario(source, second, _):
-        assert not await second.fetch_from(source)
-        assert "no usable checkpoint" in second.catch_up.problem
+async def test_a_node_without_a_checkpoint_reports_that_and_creates_one(nodes):
+    source, second, _ = nodes
+    assert not await second.fetch_from(source)
+    assert "no usable checkpoint" in second.catch_up.problem
 
-        assert [await source.job.step(), await source.job.step()] == [1, 0]
+    assert [await source.job.step(), await source.job.step()] == [1, 0]
 
-        assert await second.fetch_from(source)
-        assert not second.catch_up.problem
-
-    run(scenario)
+    assert await second.fetch_from(source)
+    assert not second.catch_up.problem
 
 
-def test_a_damaged_checkpoint_is_replaced(run):
-    async def scenario(source, second, _):
-        checkpoint = source.checkpoints.take()
-        with closing(DISK.open(checkpoint.path, writable=True)) as file:
-            file.write_at(checkpoint.size_bytes // 2, [b"damage"])
+async def test_a_damaged_checkpoint_is_replaced(nodes):
+    source, second, _ = nodes
+    checkpoint = source.checkpoints.take()
+    with closing(DISK.open(checkpoint.path, writable=True)) as file:
+        file.write_at(checkpoint.size_bytes // 2, [b"damage"])
 
-        assert not await second.fetch_from(source)
-        assert "is damaged" in second.catch_up.problem
-        assert not await second.fetch_from(source)
+    assert not await second.fetch_from(source)
+    assert "is damaged" in second.catch_up.problem
+    assert not await second.fetch_from(source)
 
-        assert await source.job.step() == 1
-        assert await second.fetch_from(source)
-
-    run(scenario)
+    assert await source.job.step() == 1
+    assert await second.fetch_from(source)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -58,72 +57,57 @@ def _open(node: NodeParts) -> None:
     node.open()
 
 
-def _in_a_loop(scenario: object) -> None:
-    async def run() -> None:
-        scenario()
-
-    asyncio.run(run())
-
-
-def test_other_processes_dont_go_on_with_rows_that_a_seed_has_replaced(tmp_path: Path) -> None:
+async def test_other_processes_dont_go_on_with_rows_that_a_seed_has_replaced(
+    tmp_path: Path,
+) -> None:
     """Gateways run on while the node restarts, and remember what they read meanwhile."""
+    stamps = RowVersions(bytearray(SIZE_BYTES))
+    with _built(tmp_path, stamps) as node:
+        with node.index.transaction() as transaction:
+            transaction.put(Table.USERS, b"gone", b"row")
+        index = SqliteIndexReader(node.directory.index)
+        reader = CachingIndexReader(index, stamps)
+        assert reader.read(lambda rows: rows.get(Table.USERS, b"gone")) == b"row"
+        _put_seed(node)
 
-    def scenario() -> None:
-        stamps = RowVersions(bytearray(SIZE_BYTES))
-        with _built(tmp_path, stamps) as node:
-            with node.index.transaction() as transaction:
-                transaction.put(Table.USERS, b"gone", b"row")
-            index = SqliteIndexReader(node.directory.index)
-            reader = CachingIndexReader(index, stamps)
-            assert reader.read(lambda rows: rows.get(Table.USERS, b"gone")) == b"row"
-            _put_seed(node)
+        _open(node)
 
-            _open(node)
-
-            assert reader.read(lambda rows: rows.get(Table.USERS, b"gone")) is None
-            index.close()
-
-    _in_a_loop(scenario)
+        assert reader.read(lambda rows: rows.get(Table.USERS, b"gone")) is None
+        index.close()
 
 
-def test_a_node_that_died_while_it_began_with_a_seed_does_it_again(tmp_path: Path) -> None:
+async def test_a_node_that_died_while_it_began_with_a_seed_does_it_again(tmp_path: Path) -> None:
     """Its index shows what the seed does then, and there is no log."""
+    with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
+        _put_seed(node)
+        _open(node)
+        position = _put_seed(node)
+    for segment in (tmp_path / "wal").iterdir():
+        segment.unlink()
+    with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
+        _open(node)
 
-    def scenario() -> None:
-        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
-            _put_seed(node)
-            _open(node)
-            position = _put_seed(node)
-        for segment in (tmp_path / "wal").iterdir():
-            segment.unlink()
-        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
-            _open(node)
-
-            assert node.store.applied_sequence_number == position
-
-    _in_a_loop(scenario)
+        assert node.store.applied_sequence_number == position
 
 
-def test_a_member_whose_index_was_set_aside_builds_it_from_a_checkpoint(tmp_path: Path) -> None:
+async def test_a_member_whose_index_was_set_aside_builds_it_from_a_checkpoint(
+    tmp_path: Path,
+) -> None:
     """Its log doesn't go back to the first command."""
+    with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
+        position = _put_seed(node)
+        _open(node)
+        index = SqliteIndexReader(node.directory.index)
+        CheckpointManager(node.disk, node.directory.checkpoints, index).take()
+        index.close()
+        rows = _rows(node)
+    shutil.rmtree(tmp_path / "index")
+    assert can_build_index(node.directory, node.disk)
+    with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
+        _open(node)
 
-    def scenario() -> None:
-        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
-            position = _put_seed(node)
-            _open(node)
-            index = SqliteIndexReader(node.directory.index)
-            CheckpointManager(node.disk, node.directory.checkpoints, index).take()
-            index.close()
-            rows = _rows(node)
-        shutil.rmtree(tmp_path / "index")
-        assert can_build_index(node.directory, node.disk)
-        with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
-            _open(node)
-
-            assert node.store.applied_sequence_number == position
-            assert _rows(node) == rows
-
-    _in_a_loop(scenario)
+        assert node.store.applied_sequence_number == position
+        assert _rows(node) == rows
 
 
 def _rows(node: NodeParts) -> list[tuple[bytes, bytes]]:

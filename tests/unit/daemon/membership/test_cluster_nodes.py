@@ -31,18 +31,15 @@ if TYPE_CHECKING:
 PEERS = ("a=10.0.0.1:9002", "b=10.0.0.2:9002", "c=10.0.0.3:9002")
 
 
-def test_a_node_at_an_address_that_is_none_keeps_nobody_from_their_work() -> None:
+async def test_a_node_at_an_address_that_is_none_keeps_nobody_from_their_work() -> None:
     """Earlier versions took such a one, and no process of the region could live with it."""
     cluster = ClusterSettings(node_id="a", peers=PEERS, secret="x" * 32)
 
-    async def scenario() -> None:
-        node = Node()
-        for name, address in (("d", "d.example:9002"), ("e", "10.0.0.5:9002")):
-            await node.commits.commit(ChangeClusterNode(name.encode() * 16, name, address))
+    node = Node()
+    for name, address in (("d", "d.example:9002"), ("e", "10.0.0.5:9002")):
+        await node.commits.commit(ChangeClusterNode(name.encode() * 16, name, address))
 
-        assert [each.name for each in current_nodes(node.index, cluster)] == ["a", "b", "c", "e"]
-
-    asyncio.run(scenario())
+    assert [each.name for each in current_nodes(node.index, cluster)] == ["a", "b", "c", "e"]
 
 
 def test_a_slip_in_the_name_of_a_peer_is_found(
@@ -113,35 +110,32 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
     assert "placement 2 copies, zone-aware, but the cluster uses 4 copies" in caplog.text
 
 
-def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
+async def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The others cut the links to a node that is gone, and may be too few to decide without it."""
     cluster = ClusterSettings(node_id="a", peers=PEERS, secret="x" * 32)
 
-    async def scenario() -> None:
-        node = Node()
-        region = _RegionSeen()
-        gateway = dataclasses.replace(node.gateway, cluster=region)
-        command = ChangeClusterNode(bytes(16), "a", "10.0.0.1:9002", "", 1.0)
-        await node.commits.commit(msgspec.structs.replace(command, state=NodeState.LEAVING))
-
-        async def state_after(*, is_drained: bool, is_voter: bool) -> NodeState:
-            region.is_voter = is_voter
-            surplus = SimpleNamespace(is_drained=is_drained)
-            describing = asyncio.ensure_future(
-                publish_node_settings(gateway, node.index, cluster, surplus)
-            )
-            await asyncio.sleep(0.05)
-            describing.cancel()
-            return current_nodes(node.index, cluster, voters=["a"])[0].state
-
-        assert await state_after(is_drained=True, is_voter=True) is NodeState.LEAVING
-        assert await state_after(is_drained=False, is_voter=False) is NodeState.LEAVING
-        assert await state_after(is_drained=True, is_voter=False) is NodeState.GONE
-
     monkeypatch.setattr(region_nodes_module, "POLL_INTERVAL_S", 0.01)
-    asyncio.run(scenario())
+    node = Node()
+    region = _RegionSeen()
+    gateway = dataclasses.replace(node.gateway, cluster=region)
+    command = ChangeClusterNode(bytes(16), "a", "10.0.0.1:9002", "", 1.0)
+    await node.commits.commit(msgspec.structs.replace(command, state=NodeState.LEAVING))
+
+    async def state_after(*, is_drained: bool, is_voter: bool) -> NodeState:
+        region.is_voter = is_voter
+        surplus = SimpleNamespace(is_drained=is_drained)
+        describing = asyncio.ensure_future(
+            publish_node_settings(gateway, node.index, cluster, surplus)
+        )
+        await asyncio.sleep(0.05)
+        describing.cancel()
+        return current_nodes(node.index, cluster, voters=["a"])[0].state
+
+    assert await state_after(is_drained=True, is_voter=True) is NodeState.LEAVING
+    assert await state_after(is_drained=False, is_voter=False) is NodeState.LEAVING
+    assert await state_after(is_drained=True, is_voter=False) is NodeState.GONE
 
 
 class _RegionSeen:
@@ -158,21 +152,18 @@ class _RegionSeen:
         return ClusterView("a", "b", 1, is_ready=True, members=(own,))
 
 
-def test_a_node_that_is_gone_is_talked_to_while_its_vote_is_needed() -> None:
+async def test_a_node_that_is_gone_is_talked_to_while_its_vote_is_needed() -> None:
     """As one that was removed by force, until another one votes in its place."""
     cluster = ClusterSettings(node_id="a", peers=PEERS, secret="x" * 32)
 
-    async def scenario() -> None:
-        node = Node()
-        for name in "abcd":
-            address = f"10.0.0.{ord(name) - 96}:9002"
-            await node.commits.commit(ChangeClusterNode(name.encode() * 16, name, address))
-        await node.commits.commit(ChangeClusterNode(bytes(16), "b", state=NodeState.GONE))
+    node = Node()
+    for name in "abcd":
+        address = f"10.0.0.{ord(name) - 96}:9002"
+        await node.commits.commit(ChangeClusterNode(name.encode() * 16, name, address))
+    await node.commits.commit(ChangeClusterNode(bytes(16), "b", state=NodeState.GONE))
 
-        def names(*voters: str) -> list[str]:
-            return [each.name for each in current_nodes(node.index, cluster, voters)]
+    def names(*voters: str) -> list[str]:
+        return [each.name for each in current_nodes(node.index, cluster, voters)]
 
-        assert names("a", "b", "c") == ["a", "b", "c", "d"]
-        assert names("a", "c") == ["a", "c", "d"]
-
-    asyncio.run(scenario())
+    assert names("a", "b", "c") == ["a", "b", "c", "d"]
+    assert names("a", "c") == ["a", "c", "d"]

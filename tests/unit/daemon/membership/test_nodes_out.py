@@ -132,13 +132,9 @@ def test_the_view_of_the_leader_alone_marks_no_node_as_out(
     assert asyncio.run(_out(region, reports=reports))[1] == out
 
 
-def test_nothing_of_it_is_in_the_log_before_all_nodes_know_it() -> None:
+async def test_nothing_of_it_is_in_the_log_before_all_nodes_know_it() -> None:
     """Those of the release before would place blobs otherwise."""
-
-    async def scenario() -> None:
-        gateway, out = await _out(_Region(), version=2)
-        assert out == []
-        with pytest.raises(InvalidRequest, match="all nodes"):
-            await announce_maintenance(gateway, "two", 60)
-
-    asyncio.run(scenario())
+    gateway, out = await _out(_Region(), version=2)
+    assert out == []
+    with pytest.raises(InvalidRequest, match="all nodes"):
+        await announce_maintenance(gateway, "two", 60)

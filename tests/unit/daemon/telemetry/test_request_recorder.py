@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -36,18 +35,15 @@ _REPORT = RequestReport(
 
 
 @pytest.mark.parametrize("count", [1, 64, 1000])
-def test_every_request_is_counted_and_logged(
+async def test_every_request_is_counted_and_logged(
     count: int, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     """However many there are, and though they are noted some at a time."""
-
-    async def make_log() -> ServerAccessLog:
-        return ServerAccessLog(Node().gateway)
-
     limits = SpoolLimits(age_s=1, file_size_bytes=1, size_bytes=1)
     clock = SystemClock()
     writer = AccessLogWriter(OsDisk(), str(tmp_path), clock, SystemRandom(), limits)
-    logs = BucketAccessLogs(asyncio.run(make_log()), writer)
+
+    logs = BucketAccessLogs(ServerAccessLog(Node().gateway), writer)
     recorder = RequestRecorder(clock, log_requests=True, pretty=False, bucket_logs=logs)
     for _ in range(count):
         recorder.finished(_REPORT)

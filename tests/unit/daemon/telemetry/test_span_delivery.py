@@ -99,25 +99,21 @@ def test_refused_spans_are_counted(status: int, answer: bytes, refused: int) -> 
     assert sender.queue.peek(1) == []
 
 
-def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixture) -> None:
+async def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixture) -> None:
     """As many as there is room for; what is said of it is said once."""
     port = free_ports(1)[0]
 
-    async def send() -> _Sender:
-        async with _sender(f"http://127.0.0.1:{port}") as sender:
-            sender.add(5)
+    async with _sender(f"http://127.0.0.1:{port}") as sender:
+        sender.add(5)
+        assert not await sender.delivery.send_all()
+        assert not await sender.delivery.send_all()
+        assert len(sender.queue.peek(9)) == 3
+        with TraceCollector(port) as collector:
+            collector.status = 503
             assert not await sender.delivery.send_all()
-            assert not await sender.delivery.send_all()
-            assert len(sender.queue.peek(9)) == 3
-            with TraceCollector(port) as collector:
-                collector.status = 503
-                assert not await sender.delivery.send_all()
-                collector.status = 200
-                assert await sender.delivery.send_all()
-            assert len(collector.spans) == 3
-        return sender
-
-    sender = asyncio.run(send())
+            collector.status = 200
+            assert await sender.delivery.send_all()
+        assert len(collector.spans) == 3
 
     assert (sender.count("dropped"), sender.count("sent")) == (2, 3)
     assert [record.getMessage().split(": ")[1] for record in caplog.records] == [

@@ -45,55 +45,47 @@ async def _eventually(is_so: Callable[[], bool]) -> None:
         await asyncio.sleep(0.01)
 
 
-def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        peers = _peers()
-        here, there = (prepared_node(tmp_path, name, peers) for name in "ab")
-        tls = identity_of(there.cluster, SystemClock()).server
-        with closing(open_node_devices(there.storage.directory, there.storage)) as devices:
-            service = await serve_replicas(
-                there,
-                devices.blobs,
-                build_watermark_reader(there),
-                tls,
-                None,
-                gateway_of(FakeCluster()),
-            )
-            parts = build_gateway(here, RowVersions(bytearray(SIZE_BYTES)))
-            known, run = read_cluster(parts.index, here.cluster), parts.tasks.run_blocking
-            found = []
-            for version in (LINK_VERSION - 1, LINK_VERSION):
-                parts.cluster.update(known._replace(version=version))
-                blob_id = await run(write, parts.context.blobs, b"data")
-                found.append(await run(parts.cluster.members.peers[0].read_first, blob_id, 0, 9))
-            await asyncio.to_thread(_close, parts)
-            await service.stop(WAIT_S_MAX)
-
-        # Only the link returns the data together with the size.
-        assert found == [(4, b""), (4, b"data")]
-
-    asyncio.run(scenario())
-
-
-def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        settings, stamps = (
-            prepared_node(tmp_path, "a", _peers()),
-            RowVersions(bytearray(SIZE_BYTES)),
+async def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> None:
+    peers = _peers()
+    here, there = (prepared_node(tmp_path, name, peers) for name in "ab")
+    tls = identity_of(there.cluster, SystemClock()).server
+    with closing(open_node_devices(there.storage.directory, there.storage)) as devices:
+        service = await serve_replicas(
+            there,
+            devices.blobs,
+            build_watermark_reader(there),
+            tls,
+            None,
+            gateway_of(FakeCluster()),
         )
-        gateway = build_gateway(settings, stamps)
-        clients = gateway.cluster.members.peers
-        await _eventually(lambda: all(client._reported for client in clients))
-        assert not any(client.is_unreachable for client in clients), (
-            "nobody has contacted the peers"
-        )
+        parts = build_gateway(here, RowVersions(bytearray(SIZE_BYTES)))
+        known, run = read_cluster(parts.index, here.cluster), parts.tasks.run_blocking
+        found = []
+        for version in (LINK_VERSION - 1, LINK_VERSION):
+            parts.cluster.update(known._replace(version=version))
+            blob_id = await run(write, parts.context.blobs, b"data")
+            found.append(await run(parts.cluster.members.peers[0].read_first, blob_id, 0, 9))
+        await asyncio.to_thread(_close, parts)
+        await service.stop(WAIT_S_MAX)
 
-        maintenance = build_maintenance(settings, stamps)
-        await _eventually(lambda: all(client.is_unreachable for client in clients))
+    # Only the link returns the data together with the size.
+    assert found == [(4, b""), (4, b"data")]
 
-        report = peer_health_file(settings.storage.directory).read()
-        assert report == dict.fromkeys("bc", Health.FAILED)
-        _close(gateway)
-        _close(maintenance)
 
-    asyncio.run(scenario())
+async def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> None:
+    settings, stamps = (
+        prepared_node(tmp_path, "a", _peers()),
+        RowVersions(bytearray(SIZE_BYTES)),
+    )
+    gateway = build_gateway(settings, stamps)
+    clients = gateway.cluster.members.peers
+    await _eventually(lambda: all(client._reported for client in clients))
+    assert not any(client.is_unreachable for client in clients), "nobody has contacted the peers"
+
+    maintenance = build_maintenance(settings, stamps)
+    await _eventually(lambda: all(client.is_unreachable for client in clients))
+
+    report = peer_health_file(settings.storage.directory).read()
+    assert report == dict.fromkeys("bc", Health.FAILED)
+    _close(gateway)
+    _close(maintenance)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
@@ -26,43 +25,38 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
+async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
     """Two of three, from nothing but their settings."""
     peers = tuple(f"{name}={HOST}:{port}" for name, port in zip("abc", free_pairs(3), strict=True))
 
-    async def scenario() -> None:
-        here, there = (prepared_node(tmp_path, name, peers) for name in "ab")
-        own, others = (
-            open_node_devices(
-                DataDirectory(str(each.storage.data_dir), OsDisk()), each.storage
-            ).blobs
-            for each in (here, there)
-        )
-        identity = identity_of(there.cluster, SystemClock())
-        gateway = gateway_of(FakeCluster())
-        service = await serve_replicas(
-            there, others, build_watermark_reader(there), identity.server, None, gateway
-        )
-        index = SqliteIndexReader(DataDirectory(str(here.storage.data_dir), OsDisk()).index)
-        cluster = connect_cluster(here.cluster, index)
-        assert cluster is not None
-        members = cluster.members
-        blobs = ReplicatedBlobs(own, members, SystemThreads(), SystemRandom())
-        tasks = AsyncioTasks(1)
-        throttle = Throttle(SystemClock(), SystemThreads(), 0)
-        resources = SystemResources(here)
-        keeping = build_replica_repair(here, own, members, tasks, throttle, lambda: True, resources)
+    here, there = (prepared_node(tmp_path, name, peers) for name in "ab")
+    own, others = (
+        open_node_devices(DataDirectory(str(each.storage.data_dir), OsDisk()), each.storage).blobs
+        for each in (here, there)
+    )
+    identity = identity_of(there.cluster, SystemClock())
+    gateway = gateway_of(FakeCluster())
+    service = await serve_replicas(
+        there, others, build_watermark_reader(there), identity.server, None, gateway
+    )
+    index = SqliteIndexReader(DataDirectory(str(here.storage.data_dir), OsDisk()).index)
+    cluster = connect_cluster(here.cluster, index)
+    assert cluster is not None
+    members = cluster.members
+    blobs = ReplicatedBlobs(own, members, SystemThreads(), SystemRandom())
+    tasks = AsyncioTasks(1)
+    throttle = Throttle(SystemClock(), SystemThreads(), 0)
+    resources = SystemResources(here)
+    keeping = build_replica_repair(here, own, members, tasks, throttle, lambda: True, resources)
 
-        blob_id = await tasks.run_blocking(write, blobs, b"data")
-        assert read(others, blob_id) == b"data"
-        assert await tasks.run_blocking(members.peers[0].watermark_hlc) == 0
-        assert [job.name for job in keeping.jobs] == ["repair", "surplus"]
-        assert all([(await job.step()).pause_s > 0 for job in keeping.jobs])
+    blob_id = await tasks.run_blocking(write, blobs, b"data")
+    assert read(others, blob_id) == b"data"
+    assert await tasks.run_blocking(members.peers[0].watermark_hlc) == 0
+    assert [job.name for job in keeping.jobs] == ["repair", "surplus"]
+    assert all([(await job.step()).pause_s > 0 for job in keeping.jobs])
 
-        resources.close()
-        await tasks.run_blocking(cluster.close)
-        index.close()
-        await service.stop(1.0)
-        tasks.close()
-
-    asyncio.run(scenario())
+    resources.close()
+    await tasks.run_blocking(cluster.close)
+    index.close()
+    await service.stop(1.0)
+    tasks.close()

@@ -121,107 +121,84 @@ def _store_one_blob(monkeypatch: pytest.MonkeyPatch, concurrent_count: int = 1) 
     monkeypatch.setattr(node_safety, "survey", survey)
 
 
-def test_a_replaced_voter_does_not_count_until_it_votes_again() -> None:
+async def test_a_replaced_voter_does_not_count_until_it_votes_again() -> None:
     """The node is reachable under the voter's name, but it is a learner without the Raft log."""
+    cluster = _Cluster(SIX[:3])
+    gateway = await _gateway(cluster)
+    assert (await check_nodes(gateway, ["b"], Check.STOP)).is_safe
 
-    async def scenario() -> None:
-        cluster = _Cluster(SIX[:3])
-        gateway = await _gateway(cluster)
-        assert (await check_nodes(gateway, ["b"], Check.STOP)).is_safe
+    cluster.roles["c"] = "learner"
 
-        cluster.roles["c"] = "learner"
-
-        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
-        assert "Only 1 of 3 voters" in reason
-        assert "Wait until c can vote" in reason
-        assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
-
-    asyncio.run(scenario())
+    (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+    assert "Only 1 of 3 voters" in reason
+    assert "Wait until c can vote" in reason
+    assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
 
 
-def test_a_frozen_voter_does_not_count_although_its_raft_connection_is_open() -> None:
-    async def scenario() -> None:
-        gateway = await _gateway(_Cluster(SIX))
-        assert isinstance(gateway.repair_backlog, _Backlog)
-        gateway.repair_backlog.frozen = {"c"}
+async def test_a_frozen_voter_does_not_count_although_its_raft_connection_is_open() -> None:
+    gateway = await _gateway(_Cluster(SIX))
+    assert isinstance(gateway.repair_backlog, _Backlog)
+    gateway.repair_backlog.frozen = {"c"}
 
-        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
-        assert "Only 1 of 3 voters" in reason
-        assert "Start c first" in reason
-        assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
-
-    asyncio.run(scenario())
+    (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+    assert "Only 1 of 3 voters" in reason
+    assert "Start c first" in reason
+    assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
 
 
-def test_a_removed_voter_does_not_count_although_it_still_runs() -> None:
+async def test_a_removed_voter_does_not_count_although_it_still_runs() -> None:
     """The operator may erase a removed node at any moment."""
+    gateway = await _gateway(_Cluster(SIX))
+    await _change(gateway, "c", state=NodeState.GONE)
 
-    async def scenario() -> None:
-        gateway = await _gateway(_Cluster(SIX))
-        await _change(gateway, "c", state=NodeState.GONE)
-
-        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
-        assert "Wait until another node replaces c as a voter" in reason
-
-    asyncio.run(scenario())
+    (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+    assert "Wait until another node replaces c as a voter" in reason
 
 
-def test_a_node_without_a_usable_device_does_not_count_for_the_write_quorum() -> None:
+async def test_a_node_without_a_usable_device_does_not_count_for_the_write_quorum() -> None:
     """That node itself may be stopped, because the operator must restart it to repair it."""
+    gateway = await _gateway(_Cluster(SIX[:3]), diskless=["c"])
+    (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
+    assert "Only 1 of the nodes would accept replicas" in reason
 
-    async def scenario() -> None:
-        gateway = await _gateway(_Cluster(SIX[:3]), diskless=["c"])
-        (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
-        assert "Only 1 of the nodes would accept replicas" in reason
-
-        gateway = await _gateway(_Cluster(SIX[:3]), diskless=["b", "c"])
-        assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
-
-    asyncio.run(scenario())
+    gateway = await _gateway(_Cluster(SIX[:3]), diskless=["b", "c"])
+    assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe
 
 
-def test_concurrent_forced_removals_do_not_rely_on_each_other(monkeypatch) -> None:
+async def test_concurrent_forced_removals_do_not_rely_on_each_other(monkeypatch) -> None:
     """Each removal is safe alone, and all three together would destroy the blob."""
+    _store_one_blob(monkeypatch, concurrent_count=3)
+    gateway = await _gateway(_Cluster(SIX))
 
-    async def scenario() -> None:
-        _store_one_blob(monkeypatch, concurrent_count=3)
-        gateway = await _gateway(_Cluster(SIX))
+    results = await asyncio.gather(
+        *(remove_node(gateway, name, is_lost=True, is_planned=False) for name in "def"),
+        return_exceptions=True,
+    )
 
-        results = await asyncio.gather(
-            *(remove_node(gateway, name, is_lost=True, is_planned=False) for name in "def"),
-            return_exceptions=True,
-        )
-
-        refused = {
-            name
-            for name, result in zip("def", results, strict=True)
-            if isinstance(result, RegionNeedsNode)
-        }
-        assert len(refused) >= 2
-        assert _states(gateway) == {
-            name: NodeState.MEMBER if name in {*"abc", *refused} else NodeState.GONE for name in SIX
-        }
-
-    asyncio.run(scenario())
+    refused = {
+        name
+        for name, result in zip("def", results, strict=True)
+        if isinstance(result, RegionNeedsNode)
+    }
+    assert len(refused) >= 2
+    assert _states(gateway) == {
+        name: NodeState.MEMBER if name in {*"abc", *refused} else NodeState.GONE for name in SIX
+    }
 
 
-def test_a_forced_removal_does_not_rely_on_a_leaving_node(monkeypatch) -> None:
+async def test_a_forced_removal_does_not_rely_on_a_leaving_node(monkeypatch) -> None:
     """The leaving node may be in the middle of its own forced removal."""
+    _store_one_blob(monkeypatch)
+    gateway = await _gateway(_Cluster(SIX))
+    await _change(gateway, "e", state=NodeState.LEAVING)
 
-    async def scenario() -> None:
-        _store_one_blob(monkeypatch)
-        gateway = await _gateway(_Cluster(SIX))
-        await _change(gateway, "e", state=NodeState.LEAVING)
+    with pytest.raises(RegionNeedsNode, match="excludes nodes that are leaving: e"):
+        await remove_node(gateway, "f", is_lost=True, is_planned=False)
+    await remove_node(gateway, "e", is_lost=True, is_planned=True)
+    assert _states(gateway)["e"] is NodeState.LEAVING
+    await remove_node(gateway, "e", is_lost=True, is_planned=False)
 
-        with pytest.raises(RegionNeedsNode, match="excludes nodes that are leaving: e"):
-            await remove_node(gateway, "f", is_lost=True, is_planned=False)
-        await remove_node(gateway, "e", is_lost=True, is_planned=True)
-        assert _states(gateway)["e"] is NodeState.LEAVING
-        await remove_node(gateway, "e", is_lost=True, is_planned=False)
-
-        assert (_states(gateway)["e"], _states(gateway)["f"]) == (NodeState.GONE, NodeState.MEMBER)
-
-    asyncio.run(scenario())
+    assert (_states(gateway)["e"], _states(gateway)["f"]) == (NodeState.GONE, NodeState.MEMBER)
 
 
 def _verdict_after(monkeypatch, event, check=Check.DESTROY):

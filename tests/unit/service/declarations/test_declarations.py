@@ -25,7 +25,7 @@ from rucket.state.rows import find_bucket
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, ROOT, SETTINGS, FakeClock
 from tests.unit.in_process_client import Client
-from tests.unit.service.replicating_sites import Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Sites, settle
 from tests.unit.wire.iam_client import Iam
 
 _SECRET = "the-secret-of-app"
@@ -105,7 +105,6 @@ class _Interrupted:
         return outcome
 
 
-@with_sites
 async def test_the_s3_api_returns_what_was_declared(sites: Sites) -> None:
     gateway = (await sites.add()).gateway
     await apply_declarations(gateway, _declared())
@@ -136,7 +135,6 @@ async def test_the_s3_api_returns_what_was_declared(sites: Sites) -> None:
     ],
 )
 @pytest.mark.parametrize("is_as_aws", [False, True])
-@with_sites
 async def test_anonymous_clients_get_only_the_declared_access(
     sites: Sites, access: str, statuses: list[int], *, is_as_aws: bool
 ) -> None:
@@ -151,7 +149,6 @@ async def test_anonymous_clients_get_only_the_declared_access(
     assert [await _status(gateway, None, *request) for request in requests] == statuses
 
 
-@with_sites
 async def test_a_second_start_commits_nothing(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -166,7 +163,6 @@ async def test_a_second_start_commits_nothing(
 
 
 @pytest.mark.parametrize("failing_number", range(1, _COMMAND_COUNT + 1))
-@with_sites
 async def test_a_start_after_a_crash_completes_the_work(sites: Sites, failing_number: int) -> None:
     gateway = (await sites.add()).gateway
     with pytest.raises(CommitUnknownError):
@@ -178,7 +174,6 @@ async def test_a_start_after_a_crash_completes_the_work(sites: Sites, failing_nu
     await _assert_complete(gateway)
 
 
-@with_sites
 async def test_nodes_that_start_together_create_everything_once(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -191,7 +186,6 @@ async def test_nodes_that_start_together_create_everything_once(
     assert [each for each in caplog.records if each.levelno >= logging.WARNING] == []
 
 
-@with_sites
 async def test_regions_that_start_together_converge_without_duplicates(sites: Sites) -> None:
     regions = [await sites.add(name) for name in ("eu", "us", "ap")]
     user_ids = set()
@@ -215,7 +209,6 @@ async def test_regions_that_start_together_converge_without_duplicates(sites: Si
     assert len(user_ids) == 2
 
 
-@with_sites
 async def test_changes_by_an_operator_are_kept_and_reported(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -242,7 +235,6 @@ async def test_changes_by_an_operator_are_kept_and_reported(
     assert "a-new-secret" not in caplog.text
 
 
-@with_sites
 async def test_an_undeclared_policy_cannot_take_the_place_of_a_built_in_policy(
     sites: Sites,
 ) -> None:
@@ -258,7 +250,6 @@ async def test_an_undeclared_policy_cannot_take_the_place_of_a_built_in_policy(
     assert [each["PolicyArn"] for each in attached] == ["arn:aws:iam::aws:policy/readonly"]
 
 
-@with_sites
 async def test_a_key_that_cannot_be_decrypted_does_not_block_the_start(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -271,7 +262,6 @@ async def test_a_key_that_cannot_be_decrypted_does_not_block_the_start(
     assert "the declared secret will not work" in caplog.text
 
 
-@with_sites
 async def test_an_existing_bucket_gets_what_it_lacks_unless_another_account_owns_it(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -286,7 +276,6 @@ async def test_an_existing_bucket_gets_what_it_lacks_unless_another_account_owns
     assert "belongs to another account" in caplog.text
 
 
-@with_sites
 async def test_a_user_with_two_keys_is_reported_and_does_not_block_the_start(
     sites: Sites, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -300,7 +289,6 @@ async def test_a_user_with_two_keys_is_reported_and_does_not_block_the_start(
     assert "AccessKeysPerUser" in caplog.text
 
 
-@with_sites
 async def test_an_unfinished_upgrade_delays_the_declarations_but_not_readiness(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -348,7 +336,6 @@ class _Peer:
     ],
 )
 @pytest.mark.parametrize("is_revoked", [True, False])
-@with_sites
 async def test_a_region_creates_nothing_before_it_has_the_changes_of_the_other_regions(
     sites: Sites,
     monkeypatch: pytest.MonkeyPatch,
@@ -384,7 +371,6 @@ async def test_a_region_creates_nothing_before_it_has_the_changes_of_the_other_r
         assert (find_credentials(site.gateway, "app") is None) == is_revoked
 
 
-@with_sites
 async def test_a_node_is_not_ready_before_its_declarations_are_applied(sites: Sites) -> None:
     gateway = replace((await sites.add()).node.gateway, has_declared_state=lambda: False)
 

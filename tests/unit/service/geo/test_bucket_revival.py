@@ -5,7 +5,7 @@ from msgspec import structs
 
 from rucket.model.region_messages import Result
 from rucket.state.changes import BucketChange
-from tests.unit.service.replicating_sites import settle, with_sites
+from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket
 
 every_version = pytest.mark.parametrize("version", [5, 6])
@@ -22,7 +22,6 @@ async def two_regions(sites, versioning="", version=6):
 @every_version
 @every_versioning
 @pytest.mark.parametrize("new_owner", [None, "owner", "stranger"])
-@with_sites
 async def test_a_late_deleted_version_changes_nothing(sites, versioning, version, new_owner):
     sender, receiver = await two_regions(sites, versioning, version)
     name = await sender.put()
@@ -39,7 +38,6 @@ async def test_a_late_deleted_version_changes_nothing(sites, versioning, version
 
 
 @every_version
-@with_sites
 async def test_a_version_without_its_data_does_not_restore_the_bucket(sites, version):
     sender, receiver = await two_regions(sites, version=version)
     batch = sender.message(await sender.put())
@@ -51,7 +49,6 @@ async def test_a_version_without_its_data_does_not_restore_the_bucket(sites, ver
 
 
 @every_versioning
-@with_sites
 async def test_a_deletion_just_before_the_commit_keeps_the_bucket_deleted(sites, versioning):
     sender, receiver = await two_regions(sites, versioning)
     name = await sender.put()
@@ -66,7 +63,6 @@ async def test_a_deletion_just_before_the_commit_keeps_the_bucket_deleted(sites,
 
 @every_version
 @every_versioning
-@with_sites
 async def test_a_live_version_restores_the_bucket(sites, versioning, version):
     sender, receiver = await two_regions(sites, versioning, version)
     name = await sender.put()
@@ -78,7 +74,6 @@ async def test_a_live_version_restores_the_bucket(sites, versioning, version):
 
 
 @pytest.mark.parametrize("deletion_arrives_first", [False, True])
-@with_sites
 async def test_deleting_a_bucket_during_a_backfill_loses_nothing(sites, deletion_arrives_first):
     sender = await SiteBucket(await sites.add("us")).create()
     name = await sender.put()

@@ -13,7 +13,7 @@ from rucket.state.changes import BucketChange
 from rucket.state.commands import CreateBucket, DeleteBucket, PutBucketConfiguration, PutObject
 from rucket.state.last_access_settings import ACCESS_DOCUMENTS
 from rucket.state.rows import find_bucket
-from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Site, Sites, settle
 from tests.unit.state.applied_log import OWNER_ID, metadata
 
 CHANGES = [(b"wide", None), (b"wide", b"narrow"), (None, b"narrow")]
@@ -59,7 +59,6 @@ async def _regions(sites: Sites, count: int, name: str, document: bytes | None) 
 @pytest.mark.parametrize(("before", "after"), CHANGES)
 @pytest.mark.parametrize("is_deleted", [False, True])
 @pytest.mark.parametrize("order", [1, -1])
-@with_sites
 async def test_a_setting_survives_later_changes_in_another_region(
     sites: Sites,
     *,
@@ -85,7 +84,6 @@ async def test_a_setting_survives_later_changes_in_another_region(
 
 @pytest.mark.parametrize("order", list(itertools.permutations(range(3))))
 @pytest.mark.parametrize("is_changed_first", [False, True])
-@with_sites
 async def test_a_third_region_s_change_survives_the_return_of_a_bucket(
     sites: Sites, *, order: tuple[int, ...], is_changed_first: bool
 ) -> None:
@@ -104,7 +102,6 @@ async def test_a_third_region_s_change_survives_the_return_of_a_bucket(
     assert [_documents(site) for site in regions] == [{POLICY: b"narrow"}] * 3
 
 
-@with_sites
 async def test_a_bucket_does_not_come_back_with_the_policy_of_an_earlier_bucket(
     sites: Sites,
 ) -> None:
@@ -124,7 +121,6 @@ async def test_a_bucket_does_not_come_back_with_the_policy_of_an_earlier_bucket(
 
 @pytest.mark.parametrize("is_back_first", [False, True])
 @pytest.mark.parametrize("order", [1, -1])
-@with_sites
 async def test_a_recreated_bucket_does_not_get_the_policy_of_the_one_that_came_back(
     sites: Sites, *, is_back_first: bool, order: int
 ) -> None:

@@ -17,7 +17,7 @@ from rucket.state.changes import AccessKeyChange, EntityChange, UserChange
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.iam.kinds import RECORD
 from rucket.state.rows import ACCESS_KEY, USER
-from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Site, Sites, settle
 from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
 
 if TYPE_CHECKING:
@@ -47,7 +47,6 @@ def _state(site: Site) -> list[Any]:
     ]
 
 
-@with_sites
 async def test_records_that_get_the_same_name_stay_apart(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     ada = await here.new_user("ada")
@@ -67,7 +66,6 @@ async def test_records_that_get_the_same_name_stay_apart(sites: Sites) -> None:
     assert len((await here.GetGroup(GroupName="crew"))["Users"]) == 1
 
 
-@with_sites
 async def test_a_role_that_loses_its_name_can_never_be_assumed(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     first, second = [(await iam.new_role("role"))["RoleId"] for iam in (here, there)]
@@ -83,7 +81,6 @@ async def test_a_role_that_loses_its_name_can_never_be_assumed(sites: Sites) -> 
     await there.DeleteRole(RoleName=f"role-{second}")
 
 
-@with_sites
 async def test_a_policy_deleted_during_its_attachment_keeps_only_its_denials(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     arn = await here.new_policy("mixed", MIXED)
@@ -101,7 +98,6 @@ async def test_a_policy_deleted_during_its_attachment_keeps_only_its_denials(sit
     assert await ada.may_list() == {"Users", "Roles"}
 
 
-@with_sites
 async def test_a_group_deleted_while_it_is_renamed_and_joined_stays_deleted(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     ada = await here.new_user("ada", document("Allow", "iam:ListRoles"))
@@ -120,7 +116,6 @@ async def test_a_group_deleted_while_it_is_renamed_and_joined_stays_deleted(site
     assert await ada.may_list() == {"Roles"}
 
 
-@with_sites
 async def test_a_user_deleted_during_a_rename_stays_deleted(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     await here.CreateUser(UserName="ada")
@@ -135,7 +130,6 @@ async def test_a_user_deleted_during_a_rename_stays_deleted(sites: Sites) -> Non
     assert _state(us)[:3] == [[], [], []]
 
 
-@with_sites
 async def test_a_key_brings_along_its_user_even_after_a_rename(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     ap = await sites.add("ap")
@@ -150,7 +144,6 @@ async def test_a_key_brings_along_its_user_even_after_a_rename(sites: Sites) -> 
     assert find_credentials(ap.gateway, key_id) is not None
 
 
-@with_sites
 async def test_a_deleted_boundary_denies_everything(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     arn, ada = await here.new_policy("limit", LISTING), await here.new_user("ada", LISTING)
@@ -163,7 +156,6 @@ async def test_a_deleted_boundary_denies_everything(sites: Sites) -> None:
     assert await ada.may_list() == await ada.at(us.gateway).may_list() == set()
 
 
-@with_sites
 async def test_versions_with_the_same_number_do_not_replace_each_other(sites: Sites) -> None:
     eu, us, here, there = await _two(sites)
     arn, ada = await here.new_policy("p", LISTING), await here.new_user("ada")
@@ -181,7 +173,6 @@ async def test_versions_with_the_same_number_do_not_replace_each_other(sites: Si
     assert len({each["VersionId"] for each in versions["Versions"]}) == 3
 
 
-@with_sites
 async def test_nothing_is_usable_before_its_restrictions_have_arrived(sites: Sites) -> None:
     eu, us, here, _ = await _two(sites)
     ada = await here.new_user("ada", LISTING)
@@ -203,7 +194,6 @@ async def test_nothing_is_usable_before_its_restrictions_have_arrived(sites: Sit
     assert allowed == [set(), set(), {"Users", "Groups"}]
 
 
-@with_sites
 async def test_users_cannot_be_restricted_while_a_region_would_ignore_it(sites: Sites) -> None:
     site = await sites.add("eu")
     iam = Iam(site.gateway)
@@ -223,7 +213,6 @@ async def test_users_cannot_be_restricted_while_a_region_would_ignore_it(sites: 
     )
 
 
-@with_sites
 async def test_a_record_created_while_its_account_is_deleted_is_disabled(sites: Sites) -> None:
     eu, us = await sites.add("eu"), await sites.add("us")
     request, key = (
@@ -274,7 +263,6 @@ async def _change_something(iam: Iam, choices: random.Random, account_id: str) -
 
 
 @pytest.mark.parametrize("seed", [*range(10), 36, 102])
-@with_sites
 async def test_random_changes_converge_and_survive_a_restore(sites: Sites, seed: int) -> None:
     choices = random.Random(seed)
     regions = [await sites.add(name) for name in ("eu", "us", "ap")]

@@ -5,12 +5,11 @@ import pytest
 from rucket.model.records import Content, MultipartUpload, Part
 from rucket.service.admin.quotas import QuotaView, get_quota, set_quota
 from rucket.state.commands import CreateBucket, CreateMultipartUpload, PutObject, PutPart
-from tests.unit.service.replicating_sites import Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Sites, settle
 from tests.unit.state.applied_log import OWNER_ID, metadata
 
 
 @pytest.mark.parametrize("way", ["replication", "full sync", "restore"])
-@with_sites
 async def test_a_bucket_that_is_over_its_quota_arrives_completely(sites: Sites, way: str) -> None:
     names = ("", "") if way == "restore" else ("eu", "us")
     source, destination = [await sites.add(name) for name in names]

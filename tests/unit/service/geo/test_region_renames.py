@@ -15,7 +15,7 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.tombstones import conflicts_of
-from tests.unit.service.replicating_sites import settle, with_sites
+from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import METADATA, SiteBucket
 
 
@@ -59,7 +59,6 @@ def _batch_without_data(site, command_count):
 
 @pytest.mark.parametrize("version", [5, 6])
 @pytest.mark.parametrize("renames", ["ax", "ab", "ax xy", "ax xa", "bx ab", "ax by xb"])
-@with_sites
 async def test_a_renamed_object_keeps_the_data_of_the_other_region(sites, version, renames):
     home, other = await _regions(sites, "ab", version)
     contents = {key: _find(other, key)[1] for key in "ab"}
@@ -75,7 +74,6 @@ async def test_a_renamed_object_keeps_the_data_of_the_other_region(sites, versio
     assert other.problems() == []
 
 
-@with_sites
 async def test_the_source_is_kept_while_the_destination_is_ahead_of_the_clock(sites):
     home, other = await _regions(sites, "a")
     await _rename(home, "a", "x")
@@ -89,7 +87,6 @@ async def test_the_source_is_kept_while_the_destination_is_ahead_of_the_clock(si
     assert _find(other, "a")
 
 
-@with_sites
 async def test_the_data_of_another_version_is_not_reused(sites):
     home, other = await _regions(sites, "a")
     await _put(other, "a")
@@ -100,7 +97,6 @@ async def test_the_data_of_another_version_is_not_reused(sites):
 
 
 @pytest.mark.parametrize("seed", range(20))
-@with_sites
 async def test_regions_that_rename_in_turn_converge_without_conflicts(sites, seed):
     regions, draw = await _regions(sites, "abcd"), random.Random(seed)
     for site in regions:

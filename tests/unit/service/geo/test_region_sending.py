@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -58,7 +57,7 @@ class _Reader:
         return f"{offset}+{size_bytes}".encode()
 
 
-def test_an_object_that_stopped_half_way_goes_on_where_it_was() -> None:
+async def test_an_object_that_stopped_half_way_goes_on_where_it_was() -> None:
     """It is told once all of it is there, and no piece is sent twice."""
     other = _BreakingRegion()
     size_bytes = (PIECE_COUNT - 1) * PIECE_SIZE_BYTES + 1
@@ -67,16 +66,13 @@ def test_an_object_that_stopped_half_way_goes_on_where_it_was() -> None:
         Batch("eu", (), (sent,)), Content(extents=(Extent(BLOB_ID, size_bytes),))
     )
 
-    async def send_twice() -> None:
-        node = Node()
-        with pytest.raises(RegionUnreachableError):
-            await send_in_pieces(node.tasks, _Reader(), other, version)
-        assert not other.told
-        other.breaks_at = 0
+    node = Node()
+    with pytest.raises(RegionUnreachableError):
         await send_in_pieces(node.tasks, _Reader(), other, version)
-        node.tasks.close()
-
-    asyncio.run(send_twice())
+    assert not other.told
+    other.breaks_at = 0
+    await send_in_pieces(node.tasks, _Reader(), other, version)
+    node.tasks.close()
     assert other.sent == [1, 2, 3, 4]
     assert other.pieces[PIECE_COUNT] == f"{size_bytes - 1}+1".encode()
     (batch,) = other.told

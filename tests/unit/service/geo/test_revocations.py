@@ -27,7 +27,7 @@ from rucket.state.rules import user_conversion
 from rucket.state.users.user_view import find_user_by_id, is_converted
 from tests.simulation.geo.administrators import policy
 from tests.simulation.geo.revocations import identities
-from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Site, Sites, settle
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -147,7 +147,6 @@ def _assert_same(*sites: Site) -> None:
 @pytest.mark.parametrize("revocation", REVOCATIONS)
 @pytest.mark.parametrize("other", ["upgraded", "not upgraded", "upgraded before it reconnects"])
 @pytest.mark.parametrize("first", ["revocation", "other change"])
-@with_sites
 async def test_a_revocation_survives_a_later_change_in_another_region(
     sites: Sites, revocation: str, other: str, first: str
 ) -> None:
@@ -173,7 +172,6 @@ async def test_a_revocation_survives_a_later_change_in_another_region(
 
 
 @pytest.mark.parametrize("revocation", REVOCATIONS)
-@with_sites
 async def test_a_revocation_survives_a_full_sync(sites: Sites, revocation: str) -> None:
     """The region that missed the revocation sends everything first."""
     revoke, is_revoked = REVOCATIONS[revocation]
@@ -191,7 +189,6 @@ async def test_a_revocation_survives_a_full_sync(sites: Sites, revocation: str) 
 
 
 @pytest.mark.parametrize("revocation", REVOCATIONS)
-@with_sites
 async def test_a_revocation_arrives_from_a_region_that_is_not_upgraded(
     sites: Sites, revocation: str
 ) -> None:
@@ -211,7 +208,6 @@ async def test_a_revocation_arrives_from_a_region_that_is_not_upgraded(
 
 @pytest.mark.parametrize("revocation", REVOCATIONS)
 @pytest.mark.parametrize("version", [WHOLE_RECORDS, 4])
-@with_sites
 async def test_a_revocation_survives_an_upgrade_and_a_restore(
     sites: Sites, revocation: str, version: int
 ) -> None:
@@ -232,7 +228,6 @@ async def test_a_revocation_survives_an_upgrade_and_a_restore(
 
 
 @pytest.mark.parametrize("version", [WHOLE_RECORDS, 4])
-@with_sites
 async def test_a_key_can_be_switched_in_either_region(sites: Sites, version: int) -> None:
     """A region that has seen a deactivation can undo it, even if it is not upgraded."""
     eu, us = await sites.add("eu"), await sites.add("us", version)
@@ -245,7 +240,6 @@ async def test_a_key_can_be_switched_in_either_region(sites: Sites, version: int
         assert [_works(each, team.key_id) for each in (eu, us)] == [number % 2 == 1] * 2
 
 
-@with_sites
 async def test_a_region_that_is_not_upgraded_can_undo_only_its_own_disabling(sites: Sites) -> None:
     """Its record of a root user does not show whether it has seen the other region's change."""
     eu, us = await sites.add("eu"), await sites.add("us", WHOLE_RECORDS)
@@ -260,7 +254,6 @@ async def test_a_region_that_is_not_upgraded_can_undo_only_its_own_disabling(sit
         assert [_works(site, team.root_key_id) for site in (eu, us)] == [works, works]
 
 
-@with_sites
 async def test_a_region_that_is_not_upgraded_gets_the_changes_of_two_others(sites: Sites) -> None:
     """Each of their records lacks the other's change, so the merged record is sent as well."""
     eu, us, ap = await sites.add("eu"), await sites.add("us"), await sites.add("ap", WHOLE_RECORDS)
@@ -277,7 +270,6 @@ async def test_a_region_that_is_not_upgraded_gets_the_changes_of_two_others(site
     _assert_same(eu, us, ap)
 
 
-@with_sites
 async def test_a_repeated_revocation_counts_and_a_repeated_grant_does_not(sites: Sites) -> None:
     """Neither changes anything in the region that receives the request."""
     eu, us = await sites.add("eu"), await sites.add("us")
@@ -296,7 +288,6 @@ async def test_a_repeated_revocation_counts_and_a_repeated_grant_does_not(sites:
     _assert_same(eu, us)
 
 
-@with_sites
 async def test_a_recreated_user_inherits_nothing(sites: Sites) -> None:
     """The other region learns of the deletion and the creation in one message."""
     eu, us = await sites.add("eu"), await sites.add("us")
@@ -316,7 +307,6 @@ async def test_a_recreated_user_inherits_nothing(sites: Sites) -> None:
 
 
 @pytest.mark.parametrize("is_changed_there", [False, True])
-@with_sites
 async def test_a_region_that_is_not_upgraded_drops_a_user_whose_name_is_in_use_again(
     sites: Sites, *, is_changed_there: bool
 ) -> None:
@@ -339,7 +329,6 @@ async def test_a_region_that_is_not_upgraded_drops_a_user_whose_name_is_in_use_a
 
 
 @pytest.mark.parametrize("is_deletion_first", [True, False])
-@with_sites
 async def test_a_recreated_account_gets_no_keys_or_users_of_the_deleted_one(
     sites: Sites, *, is_deletion_first: bool
 ) -> None:
@@ -362,7 +351,6 @@ async def test_a_recreated_account_gets_no_keys_or_users_of_the_deleted_one(
         assert [key for key, _ in site.index.scan(Table.USERS, b"", None, 9)] == [b"team"]
 
 
-@with_sites
 async def test_a_user_that_came_back_before_the_upgrade_keeps_working(sites: Sites) -> None:
     """It may be in use again, so neither the conversion nor a restore removes it."""
     eu, us = await sites.add("eu", WHOLE_RECORDS), await sites.add("us", WHOLE_RECORDS)
@@ -384,7 +372,6 @@ async def test_a_user_that_came_back_before_the_upgrade_keeps_working(sites: Sit
 
 
 @pytest.mark.parametrize("is_recreated", [False, True])
-@with_sites
 async def test_a_key_that_overtakes_its_user_is_not_lost(
     sites: Sites, *, is_recreated: bool
 ) -> None:
@@ -402,7 +389,6 @@ async def test_a_key_that_overtakes_its_user_is_not_lost(
     assert _works(us, key_id)
 
 
-@with_sites
 async def test_a_key_waits_for_a_user_that_is_ahead_of_the_clock(sites: Sites) -> None:
     """The key is older than the last change of its user."""
     eu, us = await sites.add("eu", WHOLE_RECORDS), await sites.add("us", WHOLE_RECORDS)
@@ -417,7 +403,6 @@ async def test_a_key_waits_for_a_user_that_is_ahead_of_the_clock(sites: Sites) -
     assert answer.results == (Result.AHEAD, Result.AHEAD)
 
 
-@with_sites
 async def test_a_deleted_key_leaves_no_state_behind(sites: Sites) -> None:
     """Rotating keys does not grow the user."""
     eu, us = await sites.add("eu"), await sites.add("us")
@@ -433,7 +418,6 @@ async def test_a_deleted_key_leaves_no_state_behind(sites: Sites) -> None:
         assert _iam(site, team).inactive_access_key_ids == ()
 
 
-@with_sites
 async def test_merged_policies_above_the_limit_can_shrink_but_not_grow(sites: Sites) -> None:
     """The limit also holds for a command whose gateway read the user earlier."""
     eu, us = await sites.add("eu"), await sites.add("us")
@@ -453,7 +437,6 @@ async def test_merged_policies_above_the_limit_can_shrink_but_not_grow(sites: Si
     assert outcome.code == LimitExceeded.code
 
 
-@with_sites
 async def test_users_are_converted_in_batches_and_work_meanwhile(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -479,7 +462,6 @@ async def test_users_are_converted_in_batches_and_work_meanwhile(
     assert identities(site.index) == before
 
 
-@with_sites
 async def test_a_restore_refuses_a_cluster_that_cannot_store_the_backup(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -494,7 +476,6 @@ async def test_a_restore_refuses_a_cluster_that_cannot_store_the_backup(
     assert identities(target.index) == {}
 
 
-@with_sites
 async def test_verify_finds_a_user_that_contradicts_its_facts(sites: Sites) -> None:
     """Authentication reads only the user's row."""
     site = await sites.add()

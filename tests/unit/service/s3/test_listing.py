@@ -95,23 +95,20 @@ def test_a_page_is_the_next_entries_after_its_start(
 @given(
     keys=KEYS, prefix=TEXTS, delimiter=st.text(alphabet="ab/é", max_size=2), limit=st.integers(1, 7)
 )
-def test_pages_put_together_are_the_whole_listing(
+async def test_pages_put_together_are_the_whole_listing(
     keys: list[str], prefix: str, delimiter: str, limit: int
 ) -> None:
     """Going on after each page's last entry shows everything once."""
+    node = node_with(keys)
+    found: list[str] = []
+    after: str | None = ""
+    while after is not None:
+        query = ListingQuery(BUCKET_ID, prefix, delimiter, after, limit)
+        page = await list_objects(node.gateway, query)
+        found += shown(page)
+        after = page.next_after
 
-    async def all_pages() -> list[str]:
-        node = node_with(keys)
-        found: list[str] = []
-        after: str | None = ""
-        while after is not None:
-            query = ListingQuery(BUCKET_ID, prefix, delimiter, after, limit)
-            page = await list_objects(node.gateway, query)
-            found += shown(page)
-            after = page.next_after
-        return found
-
-    assert asyncio.run(all_pages()) == expected_entries(keys, prefix, delimiter)
+    assert found == expected_entries(keys, prefix, delimiter)
 
 
 def test_a_limit_of_zero_is_an_empty_page() -> None:

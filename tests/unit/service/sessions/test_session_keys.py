@@ -21,7 +21,7 @@ from rucket.service.sessions.session_requesters import key_origin
 from rucket.service.sessions.tokens import Link, SessionClaims, key_id_of, new_access_key_id
 from rucket.state.session_kinds import SESSION_KEY
 from tests.unit.fakes import ROOT
-from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Site, Sites, settle
 
 if TYPE_CHECKING:
     from rucket.model.region_messages import Batch, BatchResponse
@@ -73,7 +73,6 @@ def _works(site: Site, session: IssuedSession) -> bool:
     return found.secret_access_key == session.sealed.secret_access_key
 
 
-@with_sites
 async def test_the_first_token_works_at_once_in_a_region_with_another_sealing_key(
     sites: Sites,
 ) -> None:
@@ -91,7 +90,6 @@ async def test_the_first_token_works_at_once_in_a_region_with_another_sealing_ke
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])
-@with_sites
 async def test_no_token_is_issued_until_every_region_has_the_first_key(
     sites: Sites, *, is_upgraded: bool
 ) -> None:
@@ -108,7 +106,6 @@ async def test_no_token_is_issued_until_every_region_has_the_first_key(
     assert len(eu.index.scan(Table.ENTITIES, b"", None, 100)) == 1
 
 
-@with_sites
 async def test_an_old_key_is_used_during_an_outage_and_outlives_its_tokens(sites: Sites) -> None:
     eu, us, link = await _two_regions(sites)
     old_id, keys = key_id_of((await _issue(eu)).sealed.token), SessionKeys(eu.gateway)
@@ -148,7 +145,6 @@ def test_issuing_rotates_a_key_that_is_due(store: Store) -> None:
     assert {session.get() for session in sessions} == {"ok"}
 
 
-@with_sites
 async def test_a_revocation_also_ends_what_another_region_issued_before_it_arrived(
     sites: Sites,
 ) -> None:
@@ -163,7 +159,6 @@ async def test_a_revocation_also_ends_what_another_region_issued_before_it_arriv
     assert _works(eu, await _issue(us))
 
 
-@with_sites
 async def test_sessions_and_revocations_survive_a_restore_under_another_sealing_key(
     sites: Sites,
 ) -> None:

@@ -226,16 +226,13 @@ def test_time_syncs_what_nobody_else_does(strategy: SyncStrategy) -> None:
     assert process.late.unsynced_blob_count == 0
 
 
-def test_never_has_no_timer() -> None:
+async def test_never_has_no_timer() -> None:
     """It returns, and says that nothing is due."""
     process = Process(_NEVER)
     process.write()
 
-    async def scenario() -> None:
-        tasks = AsyncioTasks(1)
-        await run_sync_timer(tasks, 0, process.late)
-        tasks.close()
-
-    asyncio.run(scenario())
+    tasks = AsyncioTasks(1)
+    await run_sync_timer(tasks, 0, process.late)
+    tasks.close()
 
     assert process.late.due_in_s() == float("inf")

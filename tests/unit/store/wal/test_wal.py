@@ -129,7 +129,7 @@ def test_stamps_grow_even_when_the_clock_goes_back(tmp_path: Path) -> None:
     assert stamps == sorted(set(stamps))
 
 
-def test_arrivals_during_a_sync_share_the_next_one(tmp_path: Path) -> None:
+async def test_arrivals_during_a_sync_share_the_next_one(tmp_path: Path) -> None:
     """A hundred at once take few syncs."""
 
     class CountingDisk(OsDisk):
@@ -146,28 +146,21 @@ def test_arrivals_during_a_sync_share_the_next_one(tmp_path: Path) -> None:
             file.sync_data = counted  # type: ignore[method-assign]
             return file
 
-    async def fill() -> None:
-        async with _running(tmp_path, CountingDisk()) as (wal, applied):
-            before = CountingDisk.syncs
-            for number in range(100):
-                wal.submit(b"%d" % number)
-            await applied.settled(100)
-            assert CountingDisk.syncs - before <= 2
-
-    asyncio.run(fill())
+    async with _running(tmp_path, CountingDisk()) as (wal, applied):
+        before = CountingDisk.syncs
+        for number in range(100):
+            wal.submit(b"%d" % number)
+        await applied.settled(100)
+        assert CountingDisk.syncs - before <= 2
 
 
-def test_a_discarded_segment_is_gone_and_the_rest_replays(tmp_path: Path) -> None:
+async def test_a_discarded_segment_is_gone_and_the_rest_replays(tmp_path: Path) -> None:
     """The index has what the discarded ones held."""
-
-    async def fill() -> None:
-        async with _running(tmp_path) as (wal, applied):
-            for number in range(40):
-                wal.submit(b"%03d" % number + bytes(5000))
-                await applied.settled(number + 1)
-            wal.discard_before(20)
-
-    asyncio.run(fill())
+    async with _running(tmp_path) as (wal, applied):
+        for number in range(40):
+            wal.submit(b"%03d" % number + bytes(5000))
+            await applied.settled(number + 1)
+        wal.discard_before(20)
     wal = _reopened(tmp_path)
 
     assert [payload[:3] for payload in _replayed(wal, after=20)][:2] == [b"020", b"021"]
@@ -175,21 +168,18 @@ def test_a_discarded_segment_is_gone_and_the_rest_replays(tmp_path: Path) -> Non
         _replayed(wal, after=0)
 
 
-def test_a_record_larger_than_a_segment_gets_one_of_its_own(tmp_path: Path) -> None:
+async def test_a_record_larger_than_a_segment_gets_one_of_its_own(tmp_path: Path) -> None:
     """Nothing is too large for the log that the protocol lets through."""
     payload = bytes(3 * _SEGMENT_SIZE_BYTES)
 
-    async def fill() -> None:
-        async with _running(tmp_path) as (wal, applied):
-            wal.submit(payload)
-            await applied.settled(1)
-
-    asyncio.run(fill())
+    async with _running(tmp_path) as (wal, applied):
+        wal.submit(payload)
+        await applied.settled(1)
 
     assert _replayed(_reopened(tmp_path)) == [payload]
 
 
-def test_a_failed_sync_stops_the_log(tmp_path: Path) -> None:
+async def test_a_failed_sync_stops_the_log(tmp_path: Path) -> None:
     """What is on the device is unknown then; nothing is applied."""
 
     class FailingDisk(OsDisk):
@@ -207,20 +197,18 @@ def test_a_failed_sync_stops_the_log(tmp_path: Path) -> None:
             file.sync_data = failing  # type: ignore[method-assign]
             return file
 
-    async def fail() -> list[LogEntry]:
-        tasks = AsyncioTasks(1)
-        wal = Wal(FailingDisk(), str(tmp_path), tasks, SystemClock(), SystemRandom(), 1 << 16)
-        wal.open()
-        applied = _Applied()
-        FailingDisk.fails = True
-        wal.submit(b"x")
-        with pytest.raises(LogFailedError):
-            await wal.run(applied.apply, applied.refuse)
-        tasks.close()
-        wal.close()
-        return applied.entries
+    tasks = AsyncioTasks(1)
+    wal = Wal(FailingDisk(), str(tmp_path), tasks, SystemClock(), SystemRandom(), 1 << 16)
+    wal.open()
+    applied = _Applied()
+    FailingDisk.fails = True
+    wal.submit(b"x")
+    with pytest.raises(LogFailedError):
+        await wal.run(applied.apply, applied.refuse)
+    tasks.close()
+    wal.close()
 
-    assert asyncio.run(fail()) == []
+    assert applied.entries == []
 
 
 def test_a_full_disk_refuses_and_recovers(tmp_path: Path) -> None:
@@ -397,85 +385,67 @@ _NEVER = SyncStrategy(SyncMode.NEVER)
 
 
 @pytest.mark.parametrize("strategy", [_PERIODIC, _THRESHOLD, _NEVER], ids=lambda s: s.mode)
-def test_answers_come_before_the_sync_where_the_strategy_says_so(
+async def test_answers_come_before_the_sync_where_the_strategy_says_so(
     tmp_path: Path, strategy: SyncStrategy
 ) -> None:
     """And `sync` waits for what was written before it."""
-
-    async def scenario() -> None:
-        disk = _SyncingDisk()
-        async with _running(tmp_path, disk, strategy) as (wal, applied):
-            disk.may_sync.clear()
-            wal.submit(b"x")
-            await applied.settled(1)
-            assert (wal.last_sequence_number(), wal.synced_sequence_number) == (1, 0)
-            disk.may_sync.set()
-            await wal.sync()
-            assert wal.synced_sequence_number == 1
-
-    asyncio.run(scenario())
+    disk = _SyncingDisk()
+    async with _running(tmp_path, disk, strategy) as (wal, applied):
+        disk.may_sync.clear()
+        wal.submit(b"x")
+        await applied.settled(1)
+        assert (wal.last_sequence_number(), wal.synced_sequence_number) == (1, 0)
+        disk.may_sync.set()
+        await wal.sync()
+        assert wal.synced_sequence_number == 1
 
 
 @pytest.mark.parametrize("strategy", [_PERIODIC, _THRESHOLD], ids=lambda s: s.mode)
-def test_writers_wait_for_a_device_that_is_too_slow(tmp_path: Path, strategy: SyncStrategy) -> None:
+async def test_writers_wait_for_a_device_that_is_too_slow(
+    tmp_path: Path, strategy: SyncStrategy
+) -> None:
     """What isn't synced stays bounded: the next sync is due, and the one before isn't done."""
-
-    async def scenario() -> None:
-        disk = _SyncingDisk()
-        async with _running(tmp_path, disk, strategy) as (wal, applied):
-            disk.may_sync.clear()
-            for number in range(100):
-                wal.submit(b"%d" % number)
-                await asyncio.sleep(0.001)
-            written = len(applied.entries)
-            assert 0 < written < 100
-            if strategy is _THRESHOLD:
-                assert written <= 2 * strategy.threshold_operations
-            disk.may_sync.set()
-            await applied.settled(100)
-
-    asyncio.run(scenario())
+    disk = _SyncingDisk()
+    async with _running(tmp_path, disk, strategy) as (wal, applied):
+        disk.may_sync.clear()
+        for number in range(100):
+            wal.submit(b"%d" % number)
+            await asyncio.sleep(0.001)
+        written = len(applied.entries)
+        assert 0 < written < 100
+        if strategy is _THRESHOLD:
+            assert written <= 2 * strategy.threshold_operations
+        disk.may_sync.set()
+        await applied.settled(100)
 
 
 @pytest.mark.parametrize("strategy", [_PERIODIC, _THRESHOLD], ids=lambda s: s.mode)
-def test_a_failed_sync_in_the_background_stops_the_log(
+async def test_a_failed_sync_in_the_background_stops_the_log(
     tmp_path: Path, strategy: SyncStrategy
 ) -> None:
     """The kernel forgets what it couldn't write: only recovery finds out what is there."""
-
-    async def scenario() -> None:
-        disk = _SyncingDisk()
-        tasks = AsyncioTasks(2)
-        wal = Wal(disk, str(tmp_path), tasks, SystemClock(), SystemRandom(), 1 << 16, sync=strategy)
-        wal.open()
-        applied = _Applied()
-        disk.fails = True
-        wal.submit(b"x")
-        wal.submit(b"y")
-        with pytest.raises(LogFailedError, match="I/O error"):
-            await wal.run(applied.apply, applied.refuse)
-        disk.fails = False
-        synced = disk.sync_count
-        with pytest.raises(LogFailedError):
-            await wal.sync()
-        assert wal.synced_sequence_number == 0
-        assert disk.sync_count == synced, "a second sync would find nothing wrong"
-        tasks.close()
-        wal.close()
-
-    asyncio.run(scenario())
+    disk = _SyncingDisk()
+    tasks = AsyncioTasks(2)
+    wal = Wal(disk, str(tmp_path), tasks, SystemClock(), SystemRandom(), 1 << 16, sync=strategy)
+    wal.open()
+    applied = _Applied()
+    disk.fails = True
+    wal.submit(b"x")
+    wal.submit(b"y")
+    with pytest.raises(LogFailedError, match="I/O error"):
+        await wal.run(applied.apply, applied.refuse)
+    disk.fails = False
+    synced = disk.sync_count
+    with pytest.raises(LogFailedError):
+        await wal.sync()
+    assert wal.synced_sequence_number == 0
+    assert disk.sync_count == synced, "a second sync would find nothing wrong"
+    tasks.close()
+    wal.close()
 
 
-def test_what_was_not_synced_is_written_again_after_a_kill(tmp_path: Path) -> None:
+async def test_what_was_not_synced_is_written_again_after_a_kill(tmp_path: Path) -> None:
     """All of it: the kernel may take pages for clean that a failed sync has lost."""
-
-    async def fill() -> None:
-        async with _running(tmp_path, sync=_NEVER) as (wal, applied):
-            for number in range(5):
-                wal.submit(b"%d" % number)
-                await applied.settled(number + 1)
-                if number == 1:
-                    await wal.sync()
 
     class WatchingDisk(OsDisk):
         written: ClassVar[list[tuple[int, int]]] = []
@@ -491,7 +461,12 @@ def test_what_was_not_synced_is_written_again_after_a_kill(tmp_path: Path) -> No
             file.write_at = noted  # type: ignore[method-assign]
             return file
 
-    asyncio.run(fill())
+    async with _running(tmp_path, sync=_NEVER) as (wal, applied):
+        for number in range(5):
+            wal.submit(b"%d" % number)
+            await applied.settled(number + 1)
+            if number == 1:
+                await wal.sync()
     wal = Wal(WatchingDisk(), str(tmp_path), None, SystemClock(), SystemRandom(), 1 << 16)  # type: ignore[arg-type]
     wal.open()
 

@@ -13,7 +13,7 @@ from rucket.wire.admin.api import AdminApi
 from rucket.wire.admin.required_actions import REQUIRED_ACTIONS
 from tests.unit.fakes import ALICE, BOB, ROOT
 from tests.unit.in_process_client import Client
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.iam_client import Iam, document
 from tests.unit.wire.user_below import user_below
 
@@ -58,28 +58,22 @@ async def _with_managed_policy(setting: Setting, arn: str) -> Client:
     return user.client
 
 
-def test_every_route_has_an_action() -> None:
-    async def scenario(setting: Setting) -> None:
-        found: list[Any] = list(AdminApi(setting.node.gateway)._application.routes)
-        routes = {
-            f"{method} {route.path_format}"
-            for route in found
-            for method in route.methods - {"HEAD"}
-        }
-        assert routes == REQUIRED_ACTIONS.keys()
-
-    run(scenario)
+async def test_every_route_has_an_action() -> None:
+    setting = Setting()
+    found: list[Any] = list(AdminApi(setting.node.gateway)._application.routes)
+    routes = {
+        f"{method} {route.path_format}" for route in found for method in route.methods - {"HEAD"}
+    }
+    assert routes == REQUIRED_ACTIONS.keys()
 
 
-def test_an_action_allows_its_own_routes_and_no_others() -> None:
-    async def scenario(setting: Setting) -> None:
-        user = await user_below(setting, ROOT.name)
-        for action in set(_ROUTES.values()):
-            await user.may(_allow(action))
-            expected = {route for route, needed in _ROUTES.items() if needed == action}
-            assert await _allowed_routes(user.client) == expected
-
-    run(scenario)
+async def test_an_action_allows_its_own_routes_and_no_others() -> None:
+    setting = Setting()
+    user = await user_below(setting, ROOT.name)
+    for action in set(_ROUTES.values()):
+        await user.may(_allow(action))
+        expected = {route for route, needed in _ROUTES.items() if needed == action}
+        assert await _allowed_routes(user.client) == expected
 
 
 @pytest.mark.parametrize(
@@ -94,114 +88,100 @@ def test_an_action_allows_its_own_routes_and_no_others() -> None:
         [_allow("admin:*", Condition={"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}})],
     ],
 )
-def test_a_policy_that_does_not_name_an_action_or_denies_it_allows_nothing(
+async def test_a_policy_that_does_not_name_an_action_or_denies_it_allows_nothing(
     statements: list[dict[str, Any]],
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        user = await user_below(setting, ROOT.name)
-        await user.may(*statements)
-        assert await _allowed_routes(user.client) == set()
-
-    run(scenario)
+    setting = Setting()
+    user = await user_below(setting, ROOT.name)
+    await user.may(*statements)
+    assert await _allowed_routes(user.client) == set()
 
 
-def test_admin_actions_allow_nothing_in_other_accounts() -> None:
-    async def scenario(setting: Setting) -> None:
-        user = await user_below(setting, ALICE.name)
-        await user.may(_allow("admin:*"))
-        for client in (user.client, setting.alice, setting.nobody):
-            assert await _allowed_routes(client) == set()
-
-    run(scenario)
+async def test_admin_actions_allow_nothing_in_other_accounts() -> None:
+    setting = Setting()
+    user = await user_below(setting, ALICE.name)
+    await user.may(_allow("admin:*"))
+    for client in (user.client, setting.alice, setting.nobody):
+        assert await _allowed_routes(client) == set()
 
 
-def test_the_read_only_policy_changes_nothing_and_reveals_no_secret() -> None:
-    async def scenario(setting: Setting) -> None:
-        created = await setting.root.request("POST", "/_admin/v1/users", b'{"name": "carol"}')
-        secrets = [user.secret_access_key for user in (ROOT, ALICE, BOB)]
-        secrets.append(json.loads(created.body)["secret_access_key"])
-        client = await _with_managed_policy(setting, _READ_ONLY)
+async def test_the_read_only_policy_changes_nothing_and_reveals_no_secret() -> None:
+    setting = Setting()
+    created = await setting.root.request("POST", "/_admin/v1/users", b'{"name": "carol"}')
+    secrets = [user.secret_access_key for user in (ROOT, ALICE, BOB)]
+    secrets.append(json.loads(created.body)["secret_access_key"])
+    client = await _with_managed_policy(setting, _READ_ONLY)
 
-        assert await _allowed_routes(client) == _READING
-        # The router passes HEAD to handlers that treat every method but GET as a change.
-        assert (await client.request("HEAD", "/_cluster/upgrade")).status == 403
-        for route in _READING:
-            for name in ("carol", ROOT.name):
-                body = (await _send(client, route, name)).body.decode()
-                assert not any(secret in body for secret in secrets), route
-
-    run(scenario)
+    assert await _allowed_routes(client) == _READING
+    # The router passes HEAD to handlers that treat every method but GET as a change.
+    assert (await client.request("HEAD", "/_cluster/upgrade")).status == 403
+    for route in _READING:
+        for name in ("carol", ROOT.name):
+            body = (await _send(client, route, name)).body.decode()
+            assert not any(secret in body for secret in secrets), route
 
 
-def test_the_operator_can_reach_neither_credentials_nor_data() -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.root.request("PUT", "/bucket")
-        client = await _with_managed_policy(setting, _OPERATOR)
+async def test_the_operator_can_reach_neither_credentials_nor_data() -> None:
+    setting = Setting()
+    await setting.root.request("PUT", "/bucket")
+    client = await _with_managed_policy(setting, _OPERATOR)
 
-        changing = await _allowed_routes(client) - _READING
+    changing = await _allowed_routes(client) - _READING
 
-        assert "POST /_cluster/nodes/{name}/maintenance" in changing
-        assert not [route for route in changing if re.search("user|key|bucket.*owner|geo", route)]
-        assert (await client.request("GET", "/bucket")).status == 403
-        for_root = json.dumps({"user": ROOT.name, "name": "more"}).encode()
-        assert (await client.request("POST", "/_admin/v1/service-keys", for_root)).status == 403
-        assert client.user is not None
-        iam = Iam(setting.node.gateway, client.user.access_key_id, client.user.secret_access_key)
-        assert await iam.error_of("CreateUser", UserName="more") == "AccessDenied"
-
-    run(scenario)
+    assert "POST /_cluster/nodes/{name}/maintenance" in changing
+    assert not [route for route in changing if re.search("user|key|bucket.*owner|geo", route)]
+    assert (await client.request("GET", "/bucket")).status == 403
+    for_root = json.dumps({"user": ROOT.name, "name": "more"}).encode()
+    assert (await client.request("POST", "/_admin/v1/service-keys", for_root)).status == 403
+    assert client.user is not None
+    iam = Iam(setting.node.gateway, client.user.access_key_id, client.user.secret_access_key)
+    assert await iam.error_of("CreateUser", UserName="more") == "AccessDenied"
 
 
-def test_even_all_admin_actions_yield_no_key_of_the_root_user() -> None:
-    async def scenario(setting: Setting) -> None:
-        user = await user_below(setting, ROOT.name)
-        await user.may(_allow("admin:*"))
-        twin = json.dumps({"name": "twin", "canonical_id": ROOT.canonical_id}).encode()
+async def test_even_all_admin_actions_yield_no_key_of_the_root_user() -> None:
+    setting = Setting()
+    user = await user_below(setting, ROOT.name)
+    await user.may(_allow("admin:*"))
+    twin = json.dumps({"name": "twin", "canonical_id": ROOT.canonical_id}).encode()
 
-        for path, body in ((f"/users/{ROOT.name}/access-keys", b"{}"), ("/users", twin)):
-            answer = await user.client.request("POST", f"/_admin/v1{path}", body)
-            assert 400 <= answer.status < 500, answer.body
-
-    run(scenario)
+    for path, body in ((f"/users/{ROOT.name}/access-keys", b"{}"), ("/users", twin)):
+        answer = await user.client.request("POST", f"/_admin/v1{path}", body)
+        assert 400 <= answer.status < 500, answer.body
 
 
-def test_an_iam_administrator_cannot_grant_itself_admin_actions() -> None:
-    async def scenario(setting: Setting) -> None:
-        root = _root_iam(setting)
-        user = await root.new_user("ann", document("Allow", "*"))
-        inline = {
-            "UserName": "ann",
-            "PolicyName": "p",
-            "PolicyDocument": document("Allow", "admin:*"),
-        }
-        attachment = {"UserName": "ann", "PolicyArn": _OPERATOR}
+async def test_an_iam_administrator_cannot_grant_itself_admin_actions() -> None:
+    setting = Setting()
+    root = _root_iam(setting)
+    user = await root.new_user("ann", document("Allow", "*"))
+    inline = {
+        "UserName": "ann",
+        "PolicyName": "p",
+        "PolicyDocument": document("Allow", "admin:*"),
+    }
+    attachment = {"UserName": "ann", "PolicyArn": _OPERATOR}
 
-        assert await user.error_of("PutUserPolicy", **inline) == "AccessDenied"
-        assert await user.error_of("AttachUserPolicy", **attachment) == "AccessDenied"
-        granting = document("Allow", "admin:GrantAdminActions")
-        await root.PutUserPolicy(UserName="ann", PolicyName="grant", PolicyDocument=granting)
-        assert await user.error_of("AttachUserPolicy", **attachment) == ""
-
-    run(scenario)
+    assert await user.error_of("PutUserPolicy", **inline) == "AccessDenied"
+    assert await user.error_of("AttachUserPolicy", **attachment) == "AccessDenied"
+    granting = document("Allow", "admin:GrantAdminActions")
+    await root.PutUserPolicy(UserName="ann", PolicyName="grant", PolicyDocument=granting)
+    assert await user.error_of("AttachUserPolicy", **attachment) == ""
 
 
 @pytest.mark.parametrize(
     ("action", "routes"), [("*", set()), ("admin:GetServerInfo", {"GET /_admin/v1/info"})]
 )
-def test_a_session_policy_narrows_the_root_user_to_the_admin_actions_that_it_names(
+async def test_a_session_policy_narrows_the_root_user_to_the_admin_actions_that_it_names(
     action: str, routes: set[str]
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        body = await _root_iam(setting).send(
-            Action="AssumeRole", RoleSessionName="narrow", Policy=document("Allow", action)
-        )
-        found = dict(re.findall(r"<(\w+)>([^<]+)<", body.decode()))
-        session = replace(
-            ROOT, access_key_id=found["AccessKeyId"], secret_access_key=found["SecretAccessKey"]
-        )
-        client = Client(setting.root.application, session)
+    setting = Setting()
+    body = await _root_iam(setting).send(
+        Action="AssumeRole", RoleSessionName="narrow", Policy=document("Allow", action)
+    )
+    found = dict(re.findall(r"<(\w+)>([^<]+)<", body.decode()))
+    session = replace(
+        ROOT, access_key_id=found["AccessKeyId"], secret_access_key=found["SecretAccessKey"]
+    )
+    client = Client(setting.root.application, session)
 
-        token = {"x-amz-security-token": found["SessionToken"]}
-        assert await _allowed_routes(client, **token) == routes
-
-    run(scenario)
+    token = {"x-amz-security-token": found["SessionToken"]}
+    assert await _allowed_routes(client, **token) == routes

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -16,8 +15,6 @@ from tests.unit.fakes import ALICE, ROOT, Node
 from tests.unit.in_process_client import Client
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from tests.unit.in_process_client import Answer
 
 
@@ -44,135 +41,108 @@ class Setting:
         return Client(self.application, configured)
 
 
-def run(scenario: Callable[[Setting], Awaitable[None]]) -> None:
-    """Runs a scenario against a node of its own."""
-
-    async def body() -> None:
-        await scenario(Setting())
-
-    asyncio.run(body())
-
-
 def error_of(answer: Answer) -> tuple[int, str]:
     """Status and code."""
     return answer.status, json.loads(answer.body)["error"]["code"]
 
 
-def test_info_tells_about_the_node() -> None:
+async def test_info_tells_about_the_node() -> None:
     """Version, region, node id and start."""
+    setting = Setting()
+    answer = await setting.call("GET", "/info")
 
-    async def scenario(setting: Setting) -> None:
-        answer = await setting.call("GET", "/info")
-
-        assert json.loads(answer.body) == {
-            "version": "0.0.0",
-            "region": "us-east-1",
-            "node_id": "test-node",
-            "started_at": "2023-11-14T22:13:20.000+00:00",
-        }
-        assert answer.headers["content-type"].startswith("application/json")
-        assert answer.headers["x-amz-request-id"]
-
-    run(scenario)
+    assert json.loads(answer.body) == {
+        "version": "0.0.0",
+        "region": "us-east-1",
+        "node_id": "test-node",
+        "started_at": "2023-11-14T22:13:20.000+00:00",
+    }
+    assert answer.headers["content-type"].startswith("application/json")
+    assert answer.headers["x-amz-request-id"]
 
 
-def test_a_user_lives_from_post_to_delete() -> None:
+async def test_a_user_lives_from_post_to_delete() -> None:
     """A new user can sign at once; a deleted one can't any more."""
+    setting = Setting()
+    created = await setting.call("POST", "/users", {"name": "carol", "email": "c@example.com"})
+    carol = json.loads(created.body)
+    client = setting.user(carol)
+    first = await client.request("PUT", "/carols")
+    refused = await setting.call("DELETE", "/users/carol")
+    await client.request("DELETE", "/carols")
+    deleted = await setting.call("DELETE", "/users/carol")
+    late = await client.request("GET", "/")
 
-    async def scenario(setting: Setting) -> None:
-        created = await setting.call("POST", "/users", {"name": "carol", "email": "c@example.com"})
-        carol = json.loads(created.body)
-        client = setting.user(carol)
-        first = await client.request("PUT", "/carols")
-        refused = await setting.call("DELETE", "/users/carol")
-        await client.request("DELETE", "/carols")
-        deleted = await setting.call("DELETE", "/users/carol")
-        late = await client.request("GET", "/")
-
-        assert created.status == 201
-        assert (carol["display_name"], carol["source"]) == ("carol", "api")
-        assert len(carol["canonical_id"]) == 64
-        assert first.status == 200
-        assert error_of(refused) == (409, "UserOwnsBuckets")
-        assert (deleted.status, deleted.body) == (204, b"")
-        assert late.error_code == "InvalidAccessKeyId"
-
-    run(scenario)
+    assert created.status == 201
+    assert (carol["display_name"], carol["source"]) == ("carol", "api")
+    assert len(carol["canonical_id"]) == 64
+    assert first.status == 200
+    assert error_of(refused) == (409, "UserOwnsBuckets")
+    assert (deleted.status, deleted.body) == (204, b"")
+    assert late.error_code == "InvalidAccessKeyId"
 
 
-def test_a_secret_is_shown_once() -> None:
+async def test_a_secret_is_shown_once() -> None:
     """Neither the user, nor the list, nor the index shows it again."""
+    setting = Setting()
+    wanted = {"name": "carol", "access_key_id": "CAROL", "secret_access_key": "hush-hush"}
+    created = await setting.call("POST", "/users", wanted)
+    shown = await setting.call("GET", "/users/carol")
+    listed = await setting.call("GET", "/users")
 
-    async def scenario(setting: Setting) -> None:
-        wanted = {"name": "carol", "access_key_id": "CAROL", "secret_access_key": "hush-hush"}
-        created = await setting.call("POST", "/users", wanted)
-        shown = await setting.call("GET", "/users/carol")
-        listed = await setting.call("GET", "/users")
-
-        assert json.loads(created.body)["secret_access_key"] == "hush-hush"
-        assert json.loads(shown.body)["access_keys"] == [{"access_key_id": "CAROL"}]
-        assert b"hush-hush" not in shown.body + listed.body
-        assert not any(b"hush" in str(c).encode() for c in setting.node.commits.commands)
-
-    run(scenario)
+    assert json.loads(created.body)["secret_access_key"] == "hush-hush"
+    assert json.loads(shown.body)["access_keys"] == [{"access_key_id": "CAROL"}]
+    assert b"hush-hush" not in shown.body + listed.body
+    assert not any(b"hush" in str(c).encode() for c in setting.node.commits.commands)
 
 
-def test_users_of_both_kinds_are_listed() -> None:
+async def test_users_of_both_kinds_are_listed() -> None:
     """The configuration's first, each with where it comes from."""
+    setting = Setting()
+    await setting.call("POST", "/users", {"name": "carol", "create_access_key": False})
 
-    async def scenario(setting: Setting) -> None:
-        await setting.call("POST", "/users", {"name": "carol", "create_access_key": False})
+    users = json.loads((await setting.call("GET", "/users")).body)["users"]
 
-        users = json.loads((await setting.call("GET", "/users")).body)["users"]
-
-        assert [(user["name"], user["source"]) for user in users] == [
-            ("root", "config"),
-            ("alice", "config"),
-            ("bob", "config"),
-            ("carol", "api"),
-        ]
-        assert users[-1]["access_keys"] == []
-
-    run(scenario)
+    assert [(user["name"], user["source"]) for user in users] == [
+        ("root", "config"),
+        ("alice", "config"),
+        ("bob", "config"),
+        ("carol", "api"),
+    ]
+    assert users[-1]["access_keys"] == []
 
 
-def test_a_user_can_be_changed() -> None:
+async def test_a_user_can_be_changed() -> None:
     """Display name and e-mail; the rest stays."""
+    setting = Setting()
+    created = json.loads((await setting.call("POST", "/users", {"name": "carol"})).body)
 
-    async def scenario(setting: Setting) -> None:
-        created = json.loads((await setting.call("POST", "/users", {"name": "carol"})).body)
+    answer = await setting.call("PATCH", "/users/carol", {"display_name": "Carol C."})
 
-        answer = await setting.call("PATCH", "/users/carol", {"display_name": "Carol C."})
-
-        changed = json.loads(answer.body)
-        assert changed["display_name"] == "Carol C."
-        assert changed["canonical_id"] == created["canonical_id"]
-
-    run(scenario)
+    changed = json.loads(answer.body)
+    assert changed["display_name"] == "Carol C."
+    assert changed["canonical_id"] == created["canonical_id"]
 
 
-def test_access_keys_come_and_go() -> None:
+async def test_access_keys_come_and_go() -> None:
     """A second key works beside the first; a deleted one doesn't work any more."""
+    setting = Setting()
+    await setting.call("POST", "/users", {"name": "carol"})
+    made = await setting.call("POST", "/users/carol/access-keys")
+    second = json.loads(made.body)
+    client = setting.user(second)
+    before = await client.request("GET", "/")
+    listed = json.loads((await setting.call("GET", "/users/carol/access-keys")).body)
+    path = f"/users/carol/access-keys/{second['access_key_id']}"
+    deleted = await setting.call("DELETE", path)
+    after = await client.request("GET", "/")
+    again = await setting.call("DELETE", path)
 
-    async def scenario(setting: Setting) -> None:
-        await setting.call("POST", "/users", {"name": "carol"})
-        made = await setting.call("POST", "/users/carol/access-keys")
-        second = json.loads(made.body)
-        client = setting.user(second)
-        before = await client.request("GET", "/")
-        listed = json.loads((await setting.call("GET", "/users/carol/access-keys")).body)
-        path = f"/users/carol/access-keys/{second['access_key_id']}"
-        deleted = await setting.call("DELETE", path)
-        after = await client.request("GET", "/")
-        again = await setting.call("DELETE", path)
-
-        assert made.status == 201
-        assert len(listed["access_keys"]) == 2
-        assert (before.status, deleted.status) == (200, 204)
-        assert after.error_code == "InvalidAccessKeyId"
-        assert error_of(again) == (404, "NoSuchAccessKey")
-
-    run(scenario)
+    assert made.status == 201
+    assert len(listed["access_keys"]) == 2
+    assert (before.status, deleted.status) == (200, 204)
+    assert after.error_code == "InvalidAccessKeyId"
+    assert error_of(again) == (404, "NoSuchAccessKey")
 
 
 @pytest.mark.parametrize(
@@ -188,19 +158,16 @@ def test_access_keys_come_and_go() -> None:
     ],
     ids=["name", "name-api", "email", "email-api", "canonical-id", "key", "key-api"],
 )
-def test_what_is_somebody_elses_is_refused(wanted: dict[str, object]) -> None:
+async def test_what_is_somebody_elses_is_refused(wanted: dict[str, object]) -> None:
     """Neither users of the configuration nor others can be doubled; nothing is left behind."""
+    setting = Setting()
+    carol = {"name": "carol", "email": "carol@example.com", "access_key_id": "CAROLSKEY"}
+    await setting.call("POST", "/users", carol)
 
-    async def scenario(setting: Setting) -> None:
-        carol = {"name": "carol", "email": "carol@example.com", "access_key_id": "CAROLSKEY"}
-        await setting.call("POST", "/users", carol)
+    answer = await setting.call("POST", "/users", wanted)
 
-        answer = await setting.call("POST", "/users", wanted)
-
-        assert error_of(answer) == (409, "UserAlreadyExists")
-        assert (await setting.call("GET", "/users/dave")).status == 404
-
-    run(scenario)
+    assert error_of(answer) == (409, "UserAlreadyExists")
+    assert (await setting.call("GET", "/users/dave")).status == 404
 
 
 @pytest.mark.parametrize(
@@ -224,78 +191,63 @@ def test_what_is_somebody_elses_is_refused(wanted: dict[str, object]) -> None:
         ("POST", "/users", {"name": "x" * 70_000}, (400, "MaxMessageLengthExceeded")),
     ],
 )
-def test_mistakes_are_told_as_json(
+async def test_mistakes_are_told_as_json(
     method: str, path: str, value: object, expected: tuple[int, str]
 ) -> None:
     """Each with its status and code."""
-
-    async def scenario(setting: Setting) -> None:
-        assert error_of(await setting.call(method, path, value)) == expected
-
-    run(scenario)
+    setting = Setting()
+    assert error_of(await setting.call(method, path, value)) == expected
 
 
-def test_the_admin_api_is_for_root_only() -> None:
+async def test_the_admin_api_is_for_root_only() -> None:
     """Others get 403, with or without a signature, also in JSON."""
+    setting = Setting()
+    as_alice = Client(setting.application, ALICE)
+    as_nobody = Client(setting.application, None)
 
-    async def scenario(setting: Setting) -> None:
-        as_alice = Client(setting.application, ALICE)
-        as_nobody = Client(setting.application, None)
-
-        assert error_of(await as_alice.request("GET", "/_admin/v1/users")) == (403, "AccessDenied")
-        assert error_of(await as_nobody.request("GET", "/_admin/v1/info")) == (403, "AccessDenied")
-
-    run(scenario)
+    assert error_of(await as_alice.request("GET", "/_admin/v1/users")) == (403, "AccessDenied")
+    assert error_of(await as_nobody.request("GET", "/_admin/v1/info")) == (403, "AccessDenied")
 
 
-def test_a_crash_is_told_as_json() -> None:
+async def test_a_crash_is_told_as_json() -> None:
     """InternalError, without details."""
+    setting = Setting()
+    setting.node.commits.failure = ZeroDivisionError("details")
 
-    async def scenario(setting: Setting) -> None:
-        setting.node.commits.failure = ZeroDivisionError("details")
+    answer = await setting.call("POST", "/users", {"name": "carol"})
 
-        answer = await setting.call("POST", "/users", {"name": "carol"})
-
-        assert error_of(answer) == (500, "InternalError")
-        assert b"details" not in answer.body
-
-    run(scenario)
+    assert error_of(answer) == (500, "InternalError")
+    assert b"details" not in answer.body
 
 
-def test_no_two_users_have_an_account_in_common(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_two_users_have_an_account_in_common(monkeypatch: pytest.MonkeyPatch) -> None:
     """Even if what it is made of is the same."""
     monkeypatch.setattr(users, "_number_of", lambda text: len(text) - 64)
 
-    async def scenario(setting: Setting) -> None:
-        made = [
-            json.loads((await setting.call("POST", "/users", {"name": name})).body)["account_id"]
-            for name in ("carol", "dave")
-        ]
-        listed = json.loads((await setting.call("GET", "/users")).body)["users"]
+    setting = Setting()
+    made = [
+        json.loads((await setting.call("POST", "/users", {"name": name})).body)["account_id"]
+        for name in ("carol", "dave")
+    ]
+    listed = json.loads((await setting.call("GET", "/users")).body)["users"]
 
-        assert made == ["500000000000", "500000000001"]
-        assert {user["account_id"] for user in listed} == {"000000000000", *made}
-
-    run(scenario)
+    assert made == ["500000000000", "500000000001"]
+    assert {user["account_id"] for user in listed} == {"000000000000", *made}
 
 
-def test_a_node_without_a_majority_says_how_it_sees_its_region() -> None:
+async def test_a_node_without_a_majority_says_how_it_sees_its_region() -> None:
     """That is when an operator asks. Everything else is refused, with the reason."""
+    region = FakeCluster()
+    region.lost = "1 of 3 members are there, 2 needed"
+    gateway = gateway_of(region)
+    root = Client(make_app(gateway), ROOT)
 
-    async def scenario() -> None:
-        region = FakeCluster()
-        region.lost = "1 of 3 members are there, 2 needed"
-        gateway = gateway_of(region)
-        root = Client(make_app(gateway), ROOT)
+    seen = await root.request("GET", "/_cluster/status")
+    stranger = await Client(make_app(gateway), ALICE).request("GET", "/_cluster/status")
+    refused = await root.request("GET", "/_cluster/nodes")
 
-        seen = await root.request("GET", "/_cluster/status")
-        stranger = await Client(make_app(gateway), ALICE).request("GET", "/_cluster/status")
-        refused = await root.request("GET", "/_cluster/nodes")
-
-        view = json.loads(seen.body)
-        assert (view["leader"], view["is_ready"], len(view["members"])) == ("", False, 3)
-        assert view["trouble"] == region.lost
-        assert error_of(stranger) == (403, "AccessDenied")
-        assert error_of(refused) == (503, "ServiceUnavailable")
-
-    asyncio.run(scenario())
+    view = json.loads(seen.body)
+    assert (view["leader"], view["is_ready"], len(view["members"])) == ("", False, 3)
+    assert view["trouble"] == region.lost
+    assert error_of(stranger) == (403, "AccessDenied")
+    assert error_of(refused) == (503, "ServiceUnavailable")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import threading
 from dataclasses import replace
@@ -26,7 +25,7 @@ from tests.unit.fakes import ALICE, BOB, ROOT
 from tests.unit.in_process_client import Client
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Callable
     from pathlib import Path
 
     from rucket.service.context import ServiceContext
@@ -113,199 +112,165 @@ class Region:
         return [value for value in history["series"][name] if value is not None]
 
 
-@pytest.fixture
-def run(tmp_path: Path) -> Callable[[Callable[[Region], Awaitable[None]]], None]:
-    async def body(scenario: Callable[[Region], Awaitable[None]]) -> None:
-        await scenario(Region(tmp_path))
-
-    return lambda scenario: asyncio.run(body(scenario))
-
-
 def _down(_query: str) -> bytes:
     raise DeviceUnavailableError("no response")
 
 
-def test_nodes_are_healthy_only_once_they_have_reported(run) -> None:
-    async def scenario(region: Region) -> None:
-        assert await region.states() == ["unknown"] * 4
-        region.advance()
-        assert await region.states() == ["healthy"] * 4
-        assert await region.get("problems") == {
-            "state": "healthy",
-            "problems": [],
-            "unchecked_nodes": [],
-        }
-
-    run(scenario)
+async def test_nodes_are_healthy_only_once_they_have_reported(tmp_path) -> None:
+    region = Region(tmp_path)
+    assert await region.states() == ["unknown"] * 4
+    region.advance()
+    assert await region.states() == ["healthy"] * 4
+    assert await region.get("problems") == {
+        "state": "healthy",
+        "problems": [],
+        "unchecked_nodes": [],
+    }
 
 
 @pytest.mark.parametrize("respond", [_down, lambda _query: b"not JSON"])
-def test_a_node_without_a_usable_response_is_unreachable(run, respond) -> None:
-    async def scenario(region: Region) -> None:
-        region.one.add("rucket_cluster_node_in_reach", 0, node="two")
-        region.advance(70)
-        region.two.monitoring = respond
+async def test_a_node_without_a_usable_response_is_unreachable(tmp_path, respond) -> None:
+    region = Region(tmp_path)
+    region.one.add("rucket_cluster_node_in_reach", 0, node="two")
+    region.advance(70)
+    region.two.monitoring = respond
 
-        assert await region.states() == ["degraded", "healthy", "unreachable", "healthy"]
-        assert await region.problems() == ["Node two is down"]
-        assert (await region.get("problems"))["unchecked_nodes"] == ["two"]
-        assert (await region.get("history"))["missing_nodes"] == ["two"]
-
-    run(scenario)
+    assert await region.states() == ["degraded", "healthy", "unreachable", "healthy"]
+    assert await region.problems() == ["Node two is down"]
+    assert (await region.get("problems"))["unchecked_nodes"] == ["two"]
+    assert (await region.get("history"))["missing_nodes"] == ["two"]
 
 
-def test_a_frozen_node_does_not_hold_up_the_response(run, monkeypatch) -> None:
+async def test_a_frozen_node_does_not_hold_up_the_response(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(node_queries, "WAIT_S_MAX", 0.2)
     thawed = threading.Event()
 
-    async def scenario(region: Region) -> None:
-        region.advance()
-        region.three.monitoring = lambda _query: thawed.wait() and None
-        try:
-            assert (await region.states())[3] == "unreachable"
-        finally:
-            thawed.set()
-
-    run(scenario)
+    region = Region(tmp_path)
+    region.advance()
+    region.three.monitoring = lambda _query: thawed.wait() and None
+    try:
+        assert (await region.states())[3] == "unreachable"
+    finally:
+        thawed.set()
 
 
-def test_an_older_release_and_an_outdated_status_are_unknown(run) -> None:
-    async def scenario(region: Region) -> None:
-        region.advance()
-        region.two.monitoring = lambda _query: None
-        assert await region.states() == ["unknown", "healthy", "unknown", "healthy"]
+async def test_an_older_release_and_an_outdated_status_are_unknown(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+    region.two.monitoring = lambda _query: None
+    assert await region.states() == ["unknown", "healthy", "unknown", "healthy"]
 
-        region.advance(70, region.one)
-        assert await region.states() == ["critical", "healthy", "unknown", "unknown"]
-        assert await region.problems() == ["Node three is not reporting its status"]
-
-    run(scenario)
+    region.advance(70, region.one)
+    assert await region.states() == ["critical", "healthy", "unknown", "unknown"]
+    assert await region.problems() == ["Node three is not reporting its status"]
 
 
-def test_a_failed_device_shows_at_once_and_becomes_critical_with_its_alert(run) -> None:
-    async def scenario(region: Region) -> None:
-        region.two.device = replace(region.two.device, state="failed")
-        region.advance()
-        assert await region.states() == ["degraded", "healthy", "degraded", "healthy"]
+async def test_a_failed_device_shows_at_once_and_becomes_critical_with_its_alert(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.two.device = replace(region.two.device, state="failed")
+    region.advance()
+    assert await region.states() == ["degraded", "healthy", "degraded", "healthy"]
 
-        region.advance(30)
-        region.two.restart()
-        region.advance(30)
-        assert await region.states() == ["critical", "healthy", "critical", "healthy"]
-        assert await region.problems() == ["Device /data on node two is marked as failed"]
-
-    run(scenario)
+    region.advance(30)
+    region.two.restart()
+    region.advance(30)
+    assert await region.states() == ["critical", "healthy", "critical", "healthy"]
+    assert await region.problems() == ["Device /data on node two is marked as failed"]
 
 
-def test_a_missing_leader_is_reported_once_and_only_if_no_node_has_one(run) -> None:
-    async def scenario(region: Region) -> None:
-        for node in region.nodes:
-            node.add("rucket_cluster_has_leader", node is region.three)
-        region.advance(70)
-        assert await region.problems() == []
+async def test_a_missing_leader_is_reported_once_and_only_if_no_node_has_one(tmp_path) -> None:
+    region = Region(tmp_path)
+    for node in region.nodes:
+        node.add("rucket_cluster_has_leader", node is region.three)
+    region.advance(70)
+    assert await region.problems() == []
 
-        region.three.add("rucket_cluster_has_leader", -1)
-        region.advance(70)
-        assert await region.problems() == ["The cluster has no leader"]
-
-    run(scenario)
+    region.three.add("rucket_cluster_has_leader", -1)
+    region.advance(70)
+    assert await region.problems() == ["The cluster has no leader"]
 
 
-def test_monitoring_works_without_a_quorum_and_still_needs_permission(run) -> None:
-    async def scenario(region: Region) -> None:
-        region.advance()
-        region.cluster.lost = "no majority"
+async def test_monitoring_works_without_a_quorum_and_still_needs_permission(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+    region.cluster.lost = "no majority"
 
-        assert (await region.states())[:2] == ["critical", "critical"]
-        assert (await region.request("GET", "/_admin/v1/users")).status == 503
-        for path in ("overview", "problems", "history"):
-            await region.get(path)
-            assert (await region.request("GET", f"/_admin/v1/{path}", user=ALICE)).status == 403
-
-    run(scenario)
+    assert (await region.states())[:2] == ["critical", "critical"]
+    assert (await region.request("GET", "/_admin/v1/users")).status == 503
+    for path in ("overview", "problems", "history"):
+        await region.get(path)
+        assert (await region.request("GET", f"/_admin/v1/{path}", user=ALICE)).status == 403
 
 
-def test_history_adds_up_the_client_requests_of_all_nodes(run) -> None:
-    async def scenario(region: Region) -> None:
-        region.one.serve(90, 0.004)
-        region.one.serve(500, 0.001, operation="Health")
-        region.two.serve(10, 0.7, status="503")
-        region.advance()
-        region.one.restart()
-        region.one.serve(20, 0.004, status="404")
-        region.advance(20)
+async def test_history_adds_up_the_client_requests_of_all_nodes(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.one.serve(90, 0.004)
+    region.one.serve(500, 0.001, operation="Health")
+    region.two.serve(10, 0.7, status="503")
+    region.advance()
+    region.one.restart()
+    region.one.serve(20, 0.004, status="404")
+    region.advance(20)
 
-        assert await region.series("requests_per_s") == [10, 2, 0]
-        assert await region.series("requests_per_s", "&node=two") == [1, 0, 0]
-        assert await region.series("server_errors_per_s") == [1, 0, 0]
-        assert await region.series("client_errors_per_s") == [0, 2, 0]
-        assert await region.series("latency_p90_s") == [0.005, 0.00475]
-        assert await region.series("latency_p99_s") == [0.95, 0.00498]
-
-    run(scenario)
+    assert await region.series("requests_per_s") == [10, 2, 0]
+    assert await region.series("requests_per_s", "&node=two") == [1, 0, 0]
+    assert await region.series("server_errors_per_s") == [1, 0, 0]
+    assert await region.series("client_errors_per_s") == [0, 2, 0]
+    assert await region.series("latency_p90_s") == [0.005, 0.00475]
+    assert await region.series("latency_p99_s") == [0.95, 0.00498]
 
 
-def test_capacity_does_not_dip_for_the_time_that_a_node_was_down(run) -> None:
-    async def scenario(region: Region) -> None:
-        region.advance()
-        region.advance(10, region.one)
+async def test_capacity_does_not_dip_for_the_time_that_a_node_was_down(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+    region.advance(10, region.one)
 
-        assert await region.series("capacity_bytes") == [300, 300]
-
-    run(scenario)
+    assert await region.series("capacity_bytes") == [300, 300]
 
 
-def test_an_unwritable_history_does_not_hide_the_status(run, tmp_path: Path) -> None:
-    async def scenario(region: Region) -> None:
-        (tmp_path / "two").mkdir()
-        (tmp_path / "two" / "state").touch()
-        region.advance()
+async def test_an_unwritable_history_does_not_hide_the_status(tmp_path: Path) -> None:
+    region = Region(tmp_path)
+    (tmp_path / "two").mkdir()
+    (tmp_path / "two" / "state").touch()
+    region.advance()
 
-        assert await region.states() == ["healthy"] * 4
-
-    run(scenario)
+    assert await region.states() == ["healthy"] * 4
 
 
 @pytest.mark.parametrize(("query", "status"), [("range=2h", 400), ("node=nine", 404)])
-def test_an_unknown_range_or_node_is_refused(run, query: str, status: int) -> None:
-    async def scenario(region: Region) -> None:
-        assert (await region.request("GET", f"/_admin/v1/history?{query}")).status == status
-
-    run(scenario)
+async def test_an_unknown_range_or_node_is_refused(tmp_path, query: str, status: int) -> None:
+    region = Region(tmp_path)
+    assert (await region.request("GET", f"/_admin/v1/history?{query}")).status == status
 
 
-def test_the_owner_sees_a_buckets_sizes_from_any_node_and_others_do_not(run) -> None:
-    async def scenario(region: Region) -> None:
-        path = "account/buckets/photos/history?range=1h"
-        await region.request("PUT", "/photos", user=ALICE)
-        await region.request("PUT", "/photos/a", b"12345", user=ALICE)
-        region.advance(20, region.two)
-        await region.request("PUT", "/photos/b", b"123", user=ALICE)
+async def test_the_owner_sees_a_buckets_sizes_from_any_node_and_others_do_not(tmp_path) -> None:
+    region = Region(tmp_path)
+    path = "account/buckets/photos/history?range=1h"
+    await region.request("PUT", "/photos", user=ALICE)
+    await region.request("PUT", "/photos/a", b"12345", user=ALICE)
+    region.advance(20, region.two)
+    await region.request("PUT", "/photos/b", b"123", user=ALICE)
 
-        series = (await region.get(path, ALICE))["series"]
-        assert series["size_bytes"][-4:] == [0, 0, 5, 8]
-        assert series["object_count"][-1] == 2
-        for user in (BOB, None):
-            assert (await region.request("GET", f"/_admin/v1/{path}", user=user)).status == 403
-
-    run(scenario)
+    series = (await region.get(path, ALICE))["series"]
+    assert series["size_bytes"][-4:] == [0, 0, 5, 8]
+    assert series["object_count"][-1] == 2
+    for user in (BOB, None):
+        assert (await region.request("GET", f"/_admin/v1/{path}", user=user)).status == 403
 
 
-def test_a_buckets_history_shows_no_more_than_its_listings(run) -> None:
-    async def scenario(region: Region) -> None:
-        path = "account/buckets/photos/history"
-        everyone = {"Principal": "*", "Resource": "arn:aws:s3:::photos"}
-        statements = [
-            {"Effect": "Allow", "Action": "s3:ListBucket", **everyone},
-            {"Effect": "Deny", "Action": "s3:ListBucketVersions", **everyone},
-        ]
-        await region.request("PUT", "/photos", user=ALICE)
-        assert (await region.get(path, ALICE))["series"]["noncurrent_size_bytes"][-1] == 0
-        document = json.dumps({"Statement": statements}).encode()
-        await region.request("PUT", "/photos?policy", document, ALICE)
+async def test_a_buckets_history_shows_no_more_than_its_listings(tmp_path) -> None:
+    region = Region(tmp_path)
+    path = "account/buckets/photos/history"
+    everyone = {"Principal": "*", "Resource": "arn:aws:s3:::photos"}
+    statements = [
+        {"Effect": "Allow", "Action": "s3:ListBucket", **everyone},
+        {"Effect": "Deny", "Action": "s3:ListBucketVersions", **everyone},
+    ]
+    await region.request("PUT", "/photos", user=ALICE)
+    assert (await region.get(path, ALICE))["series"]["noncurrent_size_bytes"][-1] == 0
+    document = json.dumps({"Statement": statements}).encode()
+    await region.request("PUT", "/photos?policy", document, ALICE)
 
-        assert set((await region.get(path, ALICE))["series"]["noncurrent_size_bytes"]) == {None}
-        assert (await region.request("GET", "/photos", user=BOB)).status == 200
-        assert (await region.request("GET", f"/_admin/v1/{path}", user=BOB)).status == 403
-
-    run(scenario)
+    assert set((await region.get(path, ALICE))["series"]["noncurrent_size_bytes"]) == {None}
+    assert (await region.request("GET", "/photos", user=BOB)).status == 200
+    assert (await region.request("GET", f"/_admin/v1/{path}", user=BOB)).status == 403

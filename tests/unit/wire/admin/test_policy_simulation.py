@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.unit.fakes import BOB
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 
 if TYPE_CHECKING:
     from tests.unit.in_process_client import Answer
@@ -64,48 +64,42 @@ async def _simulate(setting: Setting, **fields: Any) -> Answer:
         ({"key": "a", "bucket": "none"}, "NoSuchBucket", "", None),
     ],
 )
-def test_what_decides_is_named(
+async def test_what_decides_is_named(
     asked: dict[str, Any],
     allowed: bool | str,  # noqa: FBT001 - of a table
     decided_by: str,
     more: dict[str, Any] | None,
 ) -> None:
     """The statement, the grant, the ownership; or why the question is none."""
+    setting = Setting()
+    alice, bob = setting.alice, setting.bob
+    grant = {"x-amz-grant-read": f"id={BOB.canonical_id}"}
+    await alice.request("PUT", "/bucket", headers={"x-amz-acl": "public-read-write"})
+    for key, client in (("open/a", alice), ("mine", alice), ("theirs", bob)):
+        await client.request("PUT", f"/bucket/{key}", b"x")
+    await alice.request("PUT", "/bucket/granted", b"x", headers=grant)
+    await alice.request("PUT", "/bucket?policy", json.dumps(_POLICY).encode())
 
-    async def scenario(setting: Setting) -> None:
-        alice, bob = setting.alice, setting.bob
-        grant = {"x-amz-grant-read": f"id={BOB.canonical_id}"}
-        await alice.request("PUT", "/bucket", headers={"x-amz-acl": "public-read-write"})
-        for key, client in (("open/a", alice), ("mine", alice), ("theirs", bob)):
-            await client.request("PUT", f"/bucket/{key}", b"x")
-        await alice.request("PUT", "/bucket/granted", b"x", headers=grant)
-        await alice.request("PUT", "/bucket?policy", json.dumps(_POLICY).encode())
+    answer = json.loads((await _simulate(setting, **{"action": "s3:GetObject", **asked})).body)
 
-        answer = json.loads((await _simulate(setting, **{"action": "s3:GetObject", **asked})).body)
-
-        if isinstance(allowed, str):
-            assert answer["error"]["code"] == allowed
-            return
-        assert (answer["allowed"], answer["decided_by"]) == (allowed, decided_by)
-        assert (more is None) == ("statement" not in answer)
-        assert {**answer.get("statement", {}), **(more or {})} == answer.get("statement", {})
-        assert ("grant" in answer) == decided_by.endswith("_acl")
-
-    run(scenario)
+    if isinstance(allowed, str):
+        assert answer["error"]["code"] == allowed
+        return
+    assert (answer["allowed"], answer["decided_by"]) == (allowed, decided_by)
+    assert (more is None) == ("statement" not in answer)
+    assert {**answer.get("statement", {}), **(more or {})} == answer.get("statement", {})
+    assert ("grant" in answer) == decided_by.endswith("_acl")
 
 
-def test_a_policy_can_be_tried_before_it_is_put() -> None:
+async def test_a_policy_can_be_tried_before_it_is_put() -> None:
     """The bucket keeps its own."""
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    asked = {"action": "s3:GetObject", "key": "open/a", **_INSIDE}
 
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        asked = {"action": "s3:GetObject", "key": "open/a", **_INSIDE}
+    tried = await _simulate(setting, **asked, policy=json.dumps(_POLICY))
+    now = await _simulate(setting, **asked)
 
-        tried = await _simulate(setting, **asked, policy=json.dumps(_POLICY))
-        now = await _simulate(setting, **asked)
-
-        assert json.loads(tried.body)["allowed"]
-        assert json.loads(now.body)["decided_by"] == "nothing"
-        assert not json.loads(now.body)["object_exists"]
-
-    run(scenario)
+    assert json.loads(tried.body)["allowed"]
+    assert json.loads(now.body)["decided_by"] == "nothing"
+    assert not json.loads(now.body)["object_exists"]

@@ -20,7 +20,7 @@ from rucket.state.key_uses import HOUR_MS
 from rucket.state.service_keys import PROPERTIES, SERVICE_KEY, find_service_key
 from rucket.wire.http.timestamps import format_iso8601
 from tests.unit.fakes import ALICE, BOB, NOW_MS, ROOT, SETTINGS
-from tests.unit.service.replicating_sites import Site, Sites, settle, with_sites
+from tests.unit.service.replicating_sites import Site, Sites, settle
 from tests.unit.wire.key_callers import KEYS, Caller, allow, configured
 
 
@@ -32,7 +32,6 @@ async def iam_user(site: Site, account, name, policy) -> Caller:
     return Caller(gateway, key.access_key_id, key.secret_access_key)
 
 
-@with_sites
 async def test_a_key_has_the_rights_that_both_its_owner_and_its_policy_allow(sites: Sites):
     site = await sites.add()
     alice = configured(site, ALICE)
@@ -49,7 +48,6 @@ async def test_a_key_has_the_rights_that_both_its_owner_and_its_policy_allow(sit
     assert (await of_account.call("iam", "CreateUser", UserName="x")).status == 403
 
 
-@with_sites
 async def test_a_key_cannot_escape_through_keys_or_sessions(sites: Sites):
     site = await sites.add()
     root = configured(site, ROOT)
@@ -75,7 +73,6 @@ async def test_a_key_cannot_escape_through_keys_or_sessions(sites: Sites):
     assert (await root.json("GET", f"{KEYS}/{narrow.key_id}"))["status"] == "expired"
 
 
-@with_sites
 async def test_users_manage_only_their_own_keys(sites: Sites):
     site = await sites.add()
     alice, bob, root = (configured(site, user) for user in (ALICE, BOB, ROOT))
@@ -104,7 +101,6 @@ async def test_users_manage_only_their_own_keys(sites: Sites):
     assert await root.status("POST", KEYS, {"access_key_id": bob.key_id}) == 409
 
 
-@with_sites
 async def test_changes_take_effect_at_once_and_a_recreated_user_inherits_nothing(sites: Sites):
     root = configured(await sites.add(), ROOT)
     user = {"name": "carol", "canonical_id": "c" * 64}
@@ -143,7 +139,6 @@ async def test_changes_take_effect_at_once_and_a_recreated_user_inherits_nothing
         {"secret_access_key": "short"},
     ],
 )
-@with_sites
 async def test_an_invalid_key_changes_nothing(sites: Sites, fields):
     site = await sites.add()
 
@@ -151,7 +146,6 @@ async def test_an_invalid_key_changes_nothing(sites: Sites, fields):
     assert site.index.scan(Table.ENTITIES, b"", None, 1) == []
 
 
-@with_sites
 async def test_keys_need_the_finished_upgrade(sites: Sites):
     answer = await configured(await sites.add("", 4), ROOT).send("POST", KEYS, {})
 
@@ -159,7 +153,6 @@ async def test_keys_need_the_finished_upgrade(sites: Sites):
 
 
 @pytest.mark.parametrize("query", ["user=alice", "all=true"])
-@with_sites
 async def test_pages_contain_every_key_once_and_no_secret(sites: Sites, query):
     root = configured(await sites.add(), ROOT)
     for key_id in ("key", "key1", "key2", "key3", "key4"):
@@ -175,7 +168,6 @@ async def test_pages_contain_every_key_once_and_no_secret(sites: Sites, query):
     assert "secret" not in json.dumps(pages)
 
 
-@with_sites
 async def test_a_sealed_key_works_after_a_restore_and_under_another_sealing_key(sites: Sites):
     eu, us, restored = await sites.add("eu"), await sites.add("us"), await sites.add()
     key = await (await iam_user(eu, ALICE, "carol", allow("s3:*"))).new_key()
@@ -198,7 +190,6 @@ async def test_a_sealed_key_works_after_a_restore_and_under_another_sealing_key(
     assert key.secret.encode() not in repr(eu.index.scan(Table.ENTITIES, b"", None, 99)).encode()
 
 
-@with_sites
 async def test_a_later_change_in_another_region_undoes_no_restriction(sites: Sites):
     eu, us = await sites.add("eu"), await sites.add("us")
     here, there = configured(eu, ROOT), configured(us, ROOT)
@@ -218,7 +209,6 @@ async def test_a_later_change_in_another_region_undoes_no_restriction(sites: Sit
         assert find_service_key(site.index, deleted.key_id) is None
 
 
-@with_sites
 async def test_the_last_use_is_written_once_an_hour_by_all_gateways_together(sites: Sites):
     eu, us = await sites.add("eu"), await sites.add("us")
     carol = await iam_user(eu, ALICE, "carol", allow("s3:*"))
@@ -258,7 +248,6 @@ async def test_the_last_use_is_written_once_an_hour_by_all_gateways_together(sit
 @pytest.mark.parametrize(
     ("sealing_key", "count"), [(SETTINGS.sealing_key, 0), (bytes(32), 1)], ids=["same", "other"]
 )
-@with_sites
 async def test_verify_reports_a_secret_that_it_cannot_decrypt(sites: Sites, sealing_key, count):
     site, report = await sites.add(), VerifyReport("data")
     await configured(site, ROOT).new_key()
@@ -269,7 +258,6 @@ async def test_verify_reports_a_secret_that_it_cannot_decrypt(sites: Sites, seal
     assert repr(report).count("the secret of service key") == count
 
 
-@with_sites
 async def test_an_account_can_see_the_last_use_of_its_own_key(sites: Sites):
     site = await sites.add()
     made = await configured(site, ROOT).json("POST", "/_admin/v1/users", {"name": "carol"})

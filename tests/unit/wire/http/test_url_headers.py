@@ -90,16 +90,13 @@ def test_what_a_url_says_is_kept(version: int) -> None:
 
 
 @VERSIONS
-def test_an_acl_in_a_url_is_in_force(version: int) -> None:
+async def test_an_acl_in_a_url_is_in_force(version: int) -> None:
     """Whoever is granted something has it."""
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    await setting.nobody.request("PUT", signed(version, {"x-amz-acl": "public-read"}), b"body")
 
-    async def scenario() -> Answer:
-        setting = Setting()
-        await setting.alice.request("PUT", "/bucket")
-        await setting.nobody.request("PUT", signed(version, {"x-amz-acl": "public-read"}), b"body")
-        return await setting.nobody.request("GET", "/bucket/key")
-
-    assert asyncio.run(scenario()).body == b"body"
+    assert (await setting.nobody.request("GET", "/bucket/key")).body == b"body"
 
 
 def test_names_may_be_encoded() -> None:
@@ -206,19 +203,15 @@ def test_content_headers_of_a_version_2_url_count() -> None:
     assert other.error_code == "SignatureDoesNotMatch"
 
 
-def test_parameters_count_for_who_signs_a_header_as_well() -> None:
+async def test_parameters_count_for_who_signs_a_header_as_well() -> None:
     """By version 4, which signs the query; version 2 doesn't, and anybody could have added them."""
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    await setting.alice.request("PUT", "/bucket/key?x-amz-meta-a=b", b"body")
 
-    async def scenario() -> None:
-        setting = Setting()
-        await setting.alice.request("PUT", "/bucket")
-        await setting.alice.request("PUT", "/bucket/key?x-amz-meta-a=b", b"body")
+    stored = await setting.alice.request("GET", "/bucket/key")
 
-        stored = await setting.alice.request("GET", "/bucket/key")
-
-        assert stored.headers["x-amz-meta-a"] == "b"
-
-    asyncio.run(scenario())
+    assert stored.headers["x-amz-meta-a"] == "b"
 
 
 @pytest.mark.parametrize("query", ["x-amz-meta-a=1%0Ax-amz-acl:private", "x-amz-meta-a%3Ab=c"])

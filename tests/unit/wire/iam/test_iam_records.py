@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 import pytest
@@ -24,8 +24,10 @@ from rucket.state.outcomes import Rejected
 from rucket.state.rules import user_conversion
 from rucket.wire.iam import api
 from tests.unit.fakes import ALICE, BOB, ROOT
-from tests.unit.service.replicating_sites import Site, Sites, with_sites
 from tests.unit.wire.iam_client import S3_FULL, Iam, IamError, document, service_model, trusting
+
+if TYPE_CHECKING:
+    from tests.unit.service.replicating_sites import Site, Sites
 
 EVERYTHING = {"Users", "Groups", "Roles"}
 LISTING = document("Allow", "iam:List*")
@@ -37,7 +39,6 @@ async def _start(sites: Sites) -> tuple[Site, Iam]:
     return site, Iam(site.gateway)
 
 
-@with_sites
 async def test_a_user_has_the_policies_of_their_groups_at_once(sites: Sites) -> None:
     site, iam = await _start(sites)
     ada = await iam.new_user("ada")
@@ -61,7 +62,6 @@ async def test_a_user_has_the_policies_of_their_groups_at_once(sites: Sites) -> 
     assert site.problems() == []
 
 
-@with_sites
 async def test_credentials_are_resolved_once_until_something_changes(sites: Sites) -> None:
     site, iam = await _start(sites)
     ada = await iam.new_user("ada", LISTING)
@@ -72,7 +72,6 @@ async def test_credentials_are_resolved_once_until_something_changes(sites: Site
     assert find_credentials(site.gateway, ada.key_id) is None
 
 
-@with_sites
 async def test_a_boundary_limits_a_user_from_the_moment_of_creation(sites: Sites) -> None:
     _, iam = await _start(sites)
     arn = await iam.new_policy("limit", document("Allow", "iam:ListUsers"))
@@ -89,7 +88,6 @@ async def test_a_boundary_limits_a_user_from_the_moment_of_creation(sites: Sites
     assert await iam.error_of("GetUser", UserName="bea") == "NoSuchEntity"
 
 
-@with_sites
 async def test_a_delegate_manages_only_users_with_the_required_boundary(sites: Sites) -> None:
     _, iam = await _start(sites)
     arn = await iam.new_policy("limit", LISTING)
@@ -108,7 +106,6 @@ async def test_a_delegate_manages_only_users_with_the_required_boundary(sites: S
         assert await delegate.error_of(action, **parameters) == "AccessDenied"
 
 
-@with_sites
 async def test_another_spelling_of_a_name_does_not_escape_a_denial(sites: Sites) -> None:
     _, iam = await _start(sites)
     arn = await iam.new_policy("Secret", LISTING)
@@ -125,7 +122,6 @@ async def test_another_spelling_of_a_name_does_not_escape_a_denial(sites: Sites)
     assert await ada.error_of("DeleteRole", RoleName="boss") == "AccessDenied"
 
 
-@with_sites
 async def test_tags_are_condition_keys(sites: Sites) -> None:
     _, iam = await _start(sites)
     red, blue = ([{"Key": "Team", "Value": team}] for team in ("red", "blue"))
@@ -146,7 +142,6 @@ async def test_tags_are_condition_keys(sites: Sites) -> None:
     assert await ada.error_of("CreateUser", UserName="cy", Tags=blue) == "AccessDenied"
 
 
-@with_sites
 async def test_admin_actions_cannot_be_obtained_with_iam_permissions(sites: Sites) -> None:
     site = await sites.add()
     root = Iam(site.gateway, ROOT.access_key_id, ROOT.secret_access_key)
@@ -197,7 +192,6 @@ async def _one_of_each(iam: Iam) -> dict[str, Any]:
     }
 
 
-@with_sites
 async def test_every_action_needs_exactly_its_own_permission(sites: Sites) -> None:
     _, iam = await _start(sites)
     values, ada = await _one_of_each(iam), await iam.new_user("ada")
@@ -217,7 +211,6 @@ async def test_every_action_needs_exactly_its_own_permission(sites: Sites) -> No
             assert code not in ("InternalError", "ValidationError"), (action, code)
 
 
-@with_sites
 async def test_accounts_do_not_see_each_other(sites: Sites) -> None:
     site, iam = await _start(sites)
     values, bob = (
@@ -239,7 +232,6 @@ async def test_accounts_do_not_see_each_other(sites: Sites) -> None:
     assert (await bob.ListEntitiesForPolicy(PolicyArn=S3_FULL))["PolicyUsers"] == []
 
 
-@with_sites
 async def test_a_renamed_user_keeps_id_keys_groups_and_trust(sites: Sites) -> None:
     site, iam = await _start(sites)
     ada = await iam.new_user("ada")
@@ -266,7 +258,6 @@ async def test_a_renamed_user_keeps_id_keys_groups_and_trust(sites: Sites) -> No
     assert site.problems() == []
 
 
-@with_sites
 async def test_a_recreated_user_has_no_groups_tags_or_boundary(sites: Sites) -> None:
     site, iam = await _start(sites)
     await iam.CreateUser(UserName="ada", PermissionsBoundary=S3_FULL, Tags=_tags("k"))
@@ -282,7 +273,6 @@ async def test_a_recreated_user_has_no_groups_tags_or_boundary(sites: Sites) -> 
     assert site.problems() == []
 
 
-@with_sites
 async def test_a_recreated_role_inherits_nothing(sites: Sites) -> None:
     site, iam = await _start(sites)
     old = await iam.new_role("role", Tags=[{"Key": "k", "Value": "v"}], PermissionsBoundary=S3_FULL)
@@ -299,7 +289,6 @@ async def test_a_recreated_role_inherits_nothing(sites: Sites) -> None:
     assert kinds.facts_of_record(site.index, old["RoleId"]) == []
 
 
-@with_sites
 async def test_policy_versions_follow_the_rules_of_aws(sites: Sites) -> None:
     _, iam = await _start(sites)
     policy = {"PolicyArn": await iam.new_policy("p", LISTING, Description="Lists.")}
@@ -326,7 +315,6 @@ async def test_policy_versions_follow_the_rules_of_aws(sites: Sites) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 2, len(MANAGED_POLICIES), 100])
-@with_sites
 async def test_every_list_is_complete_at_any_page_size(
     sites: Sites, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
@@ -371,7 +359,6 @@ async def test_every_list_is_complete_at_any_page_size(
     assert [summary[each] for each in ("Users", "Groups", "Roles", "Policies")] == [5] * 4
 
 
-@with_sites
 async def test_a_provider_keeps_its_client_ids_thumbprints_and_tags(sites: Sites) -> None:
     _, iam = await _start(sites)
     url, tags = (
@@ -431,7 +418,6 @@ def _tags(*keys: str) -> list[dict[str, str]]:
         ("ListPolicies", {"Scope": "Some"}, "ValidationError"),
     ],
 )
-@with_sites
 async def test_an_invalid_request_gets_the_code_of_aws_and_changes_nothing(
     sites: Sites, action: str, changes: dict[str, Any], code: str
 ) -> None:
@@ -444,7 +430,6 @@ async def test_an_invalid_request_gets_the_code_of_aws_and_changes_nothing(
     assert site.index.scan(Table.ENTITIES, b"", None, 1000) == before
 
 
-@with_sites
 async def test_quotas_count_what_is_already_stored(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -472,7 +457,6 @@ async def test_quotas_count_what_is_already_stored(
     assert await iam.error_of("CreateGroup", GroupName="last") == "LimitExceeded"
 
 
-@with_sites
 async def test_apply_rejects_commands_whose_preconditions_no_longer_hold(sites: Sites) -> None:
     site, iam = await _start(sites)
     user = (await iam.CreateUser(UserName="ada"))["User"]
@@ -495,7 +479,6 @@ async def test_apply_rejects_commands_whose_preconditions_no_longer_hold(sites: 
 
 
 @pytest.mark.parametrize("region", ["", "eu"])
-@with_sites
 async def test_an_account_with_the_id_of_a_deleted_one_has_no_records(
     sites: Sites, region: str
 ) -> None:
@@ -516,7 +499,6 @@ async def test_an_account_with_the_id_of_a_deleted_one_has_no_records(
     assert site.problems() == []
 
 
-@with_sites
 async def test_records_wait_for_the_upgrade_which_indexes_existing_users(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -543,7 +525,6 @@ async def test_records_wait_for_the_upgrade_which_indexes_existing_users(
     assert site.problems() == []
 
 
-@with_sites
 async def test_verify_reports_the_loss_of_any_lookup_row(sites: Sites) -> None:
     site, iam = await _start(sites)
     await _one_of_each(iam)
@@ -556,7 +537,6 @@ async def test_verify_reports_the_loss_of_any_lookup_row(sites: Sites) -> None:
         site.index.put(Table.IAM_LINKS, key, value)
 
 
-@with_sites
 async def test_a_key_is_not_created_for_a_user_who_took_over_the_name(sites: Sites) -> None:
     site, iam = await _start(sites)
     account_id = (await iam.CreateUser(UserName="ada"))["User"]["Arn"].split(":")[4]
@@ -569,7 +549,6 @@ async def test_a_key_is_not_created_for_a_user_who_took_over_the_name(sites: Sit
         await iam_users.add_access_key(site.gateway, authorized)
 
 
-@with_sites
 async def test_access_keys_are_listed_in_pages_with_their_creation_dates(sites: Sites) -> None:
     _, iam = await _start(sites)
     await iam.CreateUser(UserName="ada")
@@ -593,7 +572,6 @@ async def test_access_keys_are_listed_in_pages_with_their_creation_dates(sites: 
     ],
     ids=["scalar", "position", "no-value", "unknown", "too-many"],
 )
-@with_sites
 async def test_a_malformed_form_is_rejected(sites: Sites, form: dict[str, str]) -> None:
     _, iam = await _start(sites)
 
@@ -601,7 +579,6 @@ async def test_a_malformed_form_is_rejected(sites: Sites, form: dict[str, str]) 
         await iam.send(Action="CreateUser", UserName="ada", **form)
 
 
-@with_sites
 async def test_a_root_user_manages_their_own_keys_without_a_user_name(sites: Sites) -> None:
     site, iam = await _start(sites)
     keys = [(await iam.CreateAccessKey())["AccessKey"] for _ in range(2)]
@@ -619,7 +596,6 @@ async def test_a_root_user_manages_their_own_keys_without_a_user_name(sites: Sit
     assert (listed["AccessKeyId"], listed["Status"]) == (first.key_id, "Inactive")
 
 
-@with_sites
 async def test_an_expiring_key_of_a_root_user_cannot_create_a_permanent_key(sites: Sites) -> None:
     site = await sites.add()
     key = user_administration.new_access_key(site.gateway)

@@ -9,11 +9,12 @@ from rucket.service.identity import iam_records
 from rucket.service.identity.users import derived_account_id
 from tests.unit.fakes import ALICE
 from tests.unit.service.iam_population import populate
-from tests.unit.service.replicating_sites import Site, Sites, with_sites
 from tests.unit.wire.iam_client import Iam
 
 if TYPE_CHECKING:
     import pytest
+
+    from tests.unit.service.replicating_sites import Site, Sites
 
 _ACCOUNT = derived_account_id(ALICE.canonical_id)
 _POLICY = f"arn:aws:iam::{_ACCOUNT}:policy/policy-000000"
@@ -49,7 +50,6 @@ async def _rows_scanned(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[int
     return counts
 
 
-@with_sites
 async def test_a_request_scans_as_many_rows_in_a_larger_account(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:

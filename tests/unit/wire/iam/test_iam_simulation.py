@@ -9,7 +9,7 @@ import pytest
 
 from rucket.service.identity.users import derived_account_id
 from tests.unit.fakes import ALICE
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.iam_client import S3_FULL, Iam, document
 from tests.unit.wire.user_below import user_below
 
@@ -25,107 +25,99 @@ async def _results(iam: Iam, **parameters: Any) -> list[Any]:
     return await iam.all_of(f"Simulate{action}Policy", "EvaluationResults", **parameters)
 
 
-def test_both_simulators_agree_with_real_requests() -> None:
-    async def scenario(setting: Setting) -> None:
-        iam, user = Iam(setting.node.gateway), await user_below(setting)
-        for target in ("/bucket", "/bucket/a"):
-            await setting.alice.request("PUT", target)
-        await iam.CreateGroup(GroupName="team")
-        await iam.AttachGroupPolicy(GroupName="team", PolicyArn=S3_FULL)
-        await iam.AddUserToGroup(GroupName="team", UserName="worker")
-        await user.may({"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": _OBJECT})
-        boundary = await iam.new_policy("limit", _READING)
-        await iam.PutUserPermissionsBoundary(UserName="worker", PermissionsBoundary=boundary)
+async def test_both_simulators_agree_with_real_requests() -> None:
+    setting = Setting()
+    iam, user = Iam(setting.node.gateway), await user_below(setting)
+    for target in ("/bucket", "/bucket/a"):
+        await setting.alice.request("PUT", target)
+    await iam.CreateGroup(GroupName="team")
+    await iam.AttachGroupPolicy(GroupName="team", PolicyArn=S3_FULL)
+    await iam.AddUserToGroup(GroupName="team", UserName="worker")
+    await user.may({"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": _OBJECT})
+    boundary = await iam.new_policy("limit", _READING)
+    await iam.PutUserPermissionsBoundary(UserName="worker", PermissionsBoundary=boundary)
 
-        for method, action, decision, policy, sources in (
-            ("GET", "s3:GetObject", "allowed", S3_FULL, [("AmazonS3FullAccess", "aws-managed")]),
-            ("PUT", "s3:PutObject", "implicitDeny", boundary, []),
-            ("DELETE", "s3:DeleteObject", "explicitDeny", "user/worker/own", [("own", "user")]),
-        ):
-            (result,) = await _results(
-                iam, PolicySourceArn=_USER, ActionNames=[action], ResourceArns=[_OBJECT]
-            )
-            asked = {
-                "action": action,
-                "bucket": "bucket",
-                "key": "a",
-                "user": f"{user.account_id}/worker",
-            }
-            admin = await setting.root.request(
-                "POST", "/_admin/v1/policy/simulate", json.dumps(asked).encode()
-            )
-            is_allowed = (await user.client.request(method, "/bucket/a")).status != 403
-
-            assert result["EvalDecision"] == decision
-            assert [tuple(each.values()) for each in result["MatchedStatements"]] == sources
-            assert [*result["PermissionsBoundaryDecisionDetail"].values()] == [is_allowed]
-            assert json.loads(admin.body)["allowed"] == is_allowed == (decision == "allowed")
-            assert json.loads(admin.body)["policy"] == policy
-
-    run(scenario)
-
-
-def test_a_group_and_a_role_can_be_simulated() -> None:
-    async def scenario(setting: Setting) -> None:
-        iam = Iam(setting.node.gateway)
-        await iam.CreateGroup(GroupName="team", Path="/org/")
-        await iam.PutGroupPolicy(GroupName="team", PolicyName="p", PolicyDocument=_READING)
-        await iam.new_role("job")
-        await iam.PutRolePolicy(RoleName="job", PolicyName="p", PolicyDocument=_READING)
-
-        for name in ("group/org/team", "role/job"):
-            results = await _results(
-                iam,
-                PolicySourceArn=f"{_ACCOUNT}:{name}",
-                ActionNames=["s3:getobject", "iam:GetUser"],
-            )
-            assert [each["EvalDecision"] for each in results] == ["allowed", "implicitDeny"]
-
-    run(scenario)
-
-
-def test_pages_contain_each_action_and_resource_once() -> None:
-    async def scenario(setting: Setting) -> None:
-        actions, resources = (
-            ["s3:GetObject", "ec2:RunInstances"],
-            [f"{_OBJECT}{n}" for n in range(25)],
+    for method, action, decision, policy, sources in (
+        ("GET", "s3:GetObject", "allowed", S3_FULL, [("AmazonS3FullAccess", "aws-managed")]),
+        ("PUT", "s3:PutObject", "implicitDeny", boundary, []),
+        ("DELETE", "s3:DeleteObject", "explicitDeny", "user/worker/own", [("own", "user")]),
+    ):
+        (result,) = await _results(
+            iam, PolicySourceArn=_USER, ActionNames=[action], ResourceArns=[_OBJECT]
         )
-
-        results = await _results(
-            Iam(setting.node.gateway),
-            PolicyInputList=[_READING],
-            ActionNames=actions,
-            ResourceArns=resources,
-            MaxItems=21,
-        )
-
-        assert [(each["EvalActionName"], each["EvalResourceName"]) for each in results] == [
-            (action, resource) for action in actions for resource in resources
-        ]
-
-    run(scenario)
-
-
-def test_conditions_use_the_context_entries_and_report_missing_keys() -> None:
-    async def scenario(setting: Setting) -> None:
-        iam = Iam(setting.node.gateway)
-        policies = [document("Allow", "s3:*", IpAddress={"aws:SourceIp": "192.0.2.0/24"})]
-        entry = {
-            "ContextKeyName": "aws:SourceIp",
-            "ContextKeyValues": ["192.0.2.7"],
-            "ContextKeyType": "ip",
+        asked = {
+            "action": action,
+            "bucket": "bucket",
+            "key": "a",
+            "user": f"{user.account_id}/worker",
         }
-
-        (without,) = await _results(iam, PolicyInputList=policies)
-        (given,) = await _results(iam, PolicyInputList=policies, ContextEntries=[entry])
-
-        assert (without["EvalDecision"], without["MissingContextValues"]) == (
-            "implicitDeny",
-            ["aws:SourceIp"],
+        admin = await setting.root.request(
+            "POST", "/_admin/v1/policy/simulate", json.dumps(asked).encode()
         )
-        assert (given["EvalDecision"], given["MissingContextValues"]) == ("allowed", [])
+        is_allowed = (await user.client.request(method, "/bucket/a")).status != 403
 
-    run(scenario)
+        assert result["EvalDecision"] == decision
+        assert [tuple(each.values()) for each in result["MatchedStatements"]] == sources
+        assert [*result["PermissionsBoundaryDecisionDetail"].values()] == [is_allowed]
+        assert json.loads(admin.body)["allowed"] == is_allowed == (decision == "allowed")
+        assert json.loads(admin.body)["policy"] == policy
+
+
+async def test_a_group_and_a_role_can_be_simulated() -> None:
+    setting = Setting()
+    iam = Iam(setting.node.gateway)
+    await iam.CreateGroup(GroupName="team", Path="/org/")
+    await iam.PutGroupPolicy(GroupName="team", PolicyName="p", PolicyDocument=_READING)
+    await iam.new_role("job")
+    await iam.PutRolePolicy(RoleName="job", PolicyName="p", PolicyDocument=_READING)
+
+    for name in ("group/org/team", "role/job"):
+        results = await _results(
+            iam,
+            PolicySourceArn=f"{_ACCOUNT}:{name}",
+            ActionNames=["s3:getobject", "iam:GetUser"],
+        )
+        assert [each["EvalDecision"] for each in results] == ["allowed", "implicitDeny"]
+
+
+async def test_pages_contain_each_action_and_resource_once() -> None:
+    setting = Setting()
+    actions, resources = (
+        ["s3:GetObject", "ec2:RunInstances"],
+        [f"{_OBJECT}{n}" for n in range(25)],
+    )
+
+    results = await _results(
+        Iam(setting.node.gateway),
+        PolicyInputList=[_READING],
+        ActionNames=actions,
+        ResourceArns=resources,
+        MaxItems=21,
+    )
+
+    assert [(each["EvalActionName"], each["EvalResourceName"]) for each in results] == [
+        (action, resource) for action in actions for resource in resources
+    ]
+
+
+async def test_conditions_use_the_context_entries_and_report_missing_keys() -> None:
+    setting = Setting()
+    iam = Iam(setting.node.gateway)
+    policies = [document("Allow", "s3:*", IpAddress={"aws:SourceIp": "192.0.2.0/24"})]
+    entry = {
+        "ContextKeyName": "aws:SourceIp",
+        "ContextKeyValues": ["192.0.2.7"],
+        "ContextKeyType": "ip",
+    }
+
+    (without,) = await _results(iam, PolicyInputList=policies)
+    (given,) = await _results(iam, PolicyInputList=policies, ContextEntries=[entry])
+
+    assert (without["EvalDecision"], without["MissingContextValues"]) == (
+        "implicitDeny",
+        ["aws:SourceIp"],
+    )
+    assert (given["EvalDecision"], given["MissingContextValues"]) == ("allowed", [])
 
 
 @pytest.mark.parametrize(
@@ -136,30 +128,28 @@ def test_conditions_use_the_context_entries_and_report_missing_keys() -> None:
         ("arn:aws:iam::111122223333:root", [_READING], "allowed"),
     ],
 )
-def test_a_resource_policy_suffices_only_within_one_account(
+async def test_a_resource_policy_suffices_only_within_one_account(
     owner: str, policies: list[str], decision: str
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        await user_below(setting)
-        grant = {
-            "Effect": "Allow",
-            "Principal": {"AWS": _USER},
-            "Action": "s3:*",
-            "Resource": _OBJECT,
-        }
+    setting = Setting()
+    await user_below(setting)
+    grant = {
+        "Effect": "Allow",
+        "Principal": {"AWS": _USER},
+        "Action": "s3:*",
+        "Resource": _OBJECT,
+    }
 
-        (result,) = await _results(
-            Iam(setting.node.gateway),
-            PolicySourceArn=_USER,
-            PolicyInputList=policies,
-            ResourceArns=[_OBJECT],
-            ResourceOwner=owner,
-            ResourcePolicy=json.dumps({"Statement": grant}),
-        )
+    (result,) = await _results(
+        Iam(setting.node.gateway),
+        PolicySourceArn=_USER,
+        PolicyInputList=policies,
+        ResourceArns=[_OBJECT],
+        ResourceOwner=owner,
+        ResourcePolicy=json.dumps({"Statement": grant}),
+    )
 
-        assert result["EvalDecision"] == decision
-
-    run(scenario)
+    assert result["EvalDecision"] == decision
 
 
 @pytest.mark.parametrize(
@@ -178,34 +168,27 @@ def test_a_resource_policy_suffices_only_within_one_account(
         ({"Marker": "1"}, "InvalidInput"),
     ],
 )
-def test_invalid_input_gets_the_error_code_of_iam(changes: dict[str, Any], code: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        await user_below(setting)
-        parameters = {"PolicySourceArn": _USER, "ActionNames": ["s3:GetObject"], **changes}
+async def test_invalid_input_gets_the_error_code_of_iam(changes: dict[str, Any], code: str) -> None:
+    setting = Setting()
+    await user_below(setting)
+    parameters = {"PolicySourceArn": _USER, "ActionNames": ["s3:GetObject"], **changes}
 
-        assert (
-            await Iam(setting.node.gateway).error_of("SimulatePrincipalPolicy", **parameters)
-            == code
+    assert await Iam(setting.node.gateway).error_of("SimulatePrincipalPolicy", **parameters) == code
+
+
+async def test_a_simulation_needs_permission_for_its_source() -> None:
+    setting = Setting()
+    iam = Iam(setting.node.gateway)
+    await user_below(setting)
+    ann = await iam.new_user("ann", document("Allow", "iam:Simulate*", f"{_ACCOUNT}:user/ann"))
+
+    codes = [
+        await ann.error_of(
+            "SimulatePrincipalPolicy",
+            PolicySourceArn=f"{_ACCOUNT}:user/{name}",
+            ActionNames=["s3:GetObject"],
         )
+        for name in ("ann", "worker", "nobody")
+    ]
 
-    run(scenario)
-
-
-def test_a_simulation_needs_permission_for_its_source() -> None:
-    async def scenario(setting: Setting) -> None:
-        iam = Iam(setting.node.gateway)
-        await user_below(setting)
-        ann = await iam.new_user("ann", document("Allow", "iam:Simulate*", f"{_ACCOUNT}:user/ann"))
-
-        codes = [
-            await ann.error_of(
-                "SimulatePrincipalPolicy",
-                PolicySourceArn=f"{_ACCOUNT}:user/{name}",
-                ActionNames=["s3:GetObject"],
-            )
-            for name in ("ann", "worker", "nobody")
-        ]
-
-        assert codes == ["", "AccessDenied", "AccessDenied"]
-
-    run(scenario)
+    assert codes == ["", "AccessDenied", "AccessDenied"]

@@ -404,19 +404,16 @@ def test_a_body_decrypts_only_in_full_and_with_its_secret(scheme: Scheme, size: 
             decrypt(secret, damaged)
 
 
-def test_the_audit_log_names_the_user_and_omits_the_secret() -> None:
-    async def scenario() -> None:
-        world = World()
-        document = json.dumps({"secretKey": _SECRET}).encode()
-        body = encrypt(ROOT.secret_access_key, document, bytes(RANDOM_BYTES))
-        await world.root.request("PUT", f"{_PREFIX}add-user?accessKey=ada", body)
-        [record], changes = await world.requests(), await world.changes()
-        assert record["request"]["operation"] == "MinioAdmin"
-        assert record["request"]["parameters"] == {"UserName": "ada"}
-        assert {each["request_id"] for each in changes} == {record["request_id"]}
-        assert _SECRET not in json.dumps([record, changes])
-
-    asyncio.run(scenario())
+async def test_the_audit_log_names_the_user_and_omits_the_secret() -> None:
+    world = World()
+    document = json.dumps({"secretKey": _SECRET}).encode()
+    body = encrypt(ROOT.secret_access_key, document, bytes(RANDOM_BYTES))
+    await world.root.request("PUT", f"{_PREFIX}add-user?accessKey=ada", body)
+    [record], changes = await world.requests(), await world.changes()
+    assert record["request"]["operation"] == "MinioAdmin"
+    assert record["request"]["parameters"] == {"UserName": "ada"}
+    assert {each["request_id"] for each in changes} == {record["request_id"]}
+    assert _SECRET not in json.dumps([record, changes])
 
 
 def test_a_user_is_shown_as_disabled_only_if_no_key_works(store: Store) -> None:

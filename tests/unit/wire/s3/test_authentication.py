@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import hashlib
 from dataclasses import dataclass, replace
@@ -19,7 +18,7 @@ from tests.unit.fakes import ALICE, BOB, NOW_MS, Node
 from tests.unit.in_process_client import HOST, Answer, Client
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Mapping
 
     from rucket.service.context import ConfiguredUser
 
@@ -76,171 +75,135 @@ class Setting:
         self.alice_by_version_2 = Version2Client(self.nobody)
 
 
-def run(scenario: Callable[[Setting], Awaitable[None]]) -> None:
-    """Runs a scenario against a node of its own."""
-
-    async def body() -> None:
-        setting = Setting()
-        await setting.alice.request("PUT", "/bucket")
-        await setting.alice.request("PUT", "/bucket/key", b"content")
-        await scenario(setting)
-
-    asyncio.run(body())
+async def setting_with_object() -> Setting:
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    await setting.alice.request("PUT", "/bucket/key", b"content")
+    return setting
 
 
 class TestVersion2:
     """Requests of clients that still sign that way."""
 
-    def test_header_and_url_are_carried_out(self) -> None:
+    async def test_header_and_url_are_carried_out(self) -> None:
         """What is written by a header is read by a URL, with an override."""
+        setting = await setting_with_object()
+        client = setting.alice_by_version_2
 
-        async def scenario(setting: Setting) -> None:
-            client = setting.alice_by_version_2
+        written = await client.request("PUT", "/bucket/a%20b", b"body")
+        read = await client.follow("GET", "/bucket/a%20b?response-content-type=text%2Fplain")
 
-            written = await client.request("PUT", "/bucket/a%20b", b"body")
-            read = await client.follow("GET", "/bucket/a%20b?response-content-type=text%2Fplain")
+        assert written.status == 200
+        assert (read.status, read.body) == (200, b"body")
+        assert read.headers["content-type"] == "text/plain"
 
-            assert written.status == 200
-            assert (read.status, read.body) == (200, b"body")
-            assert read.headers["content-type"] == "text/plain"
-
-        run(scenario)
-
-    def test_bucket_of_the_host_is_part_of_the_resource(self) -> None:
+    async def test_bucket_of_the_host_is_part_of_the_resource(self) -> None:
         """In virtual-host style the bucket is signed as if it stood in the path."""
+        setting = await setting_with_object()
+        client = Version2Client(setting.nobody, bucket_of_host="bucket")
 
-        async def scenario(setting: Setting) -> None:
-            client = Version2Client(setting.nobody, bucket_of_host="bucket")
+        answer = await client.request("GET", "/key", headers={"host": "bucket.s3.localhost"})
+        elsewhere = await client.request("GET", "/bucket/key", headers={"host": HOST})
 
-            answer = await client.request("GET", "/key", headers={"host": "bucket.s3.localhost"})
-            elsewhere = await client.request("GET", "/bucket/key", headers={"host": HOST})
+        assert (answer.status, answer.body) == (200, b"content")
+        assert (elsewhere.status, elsewhere.error_code) == (403, "SignatureDoesNotMatch")
 
-            assert (answer.status, answer.body) == (200, b"content")
-            assert (elsewhere.status, elsewhere.error_code) == (403, "SignatureDoesNotMatch")
-
-        run(scenario)
-
-    def test_nobody_else_is_let_in(self) -> None:
+    async def test_nobody_else_is_let_in(self) -> None:
         """Unknown keys, wrong secrets and other users are told apart."""
+        setting = await setting_with_object()
+        users = {
+            "InvalidAccessKeyId": replace(ALICE, access_key_id="NOBODYSKEY"),
+            "SignatureDoesNotMatch": replace(ALICE, secret_access_key="guessed"),
+            "AccessDenied": BOB,
+        }
+        for code, user in users.items():
+            client = Version2Client(setting.nobody, user)
+            by_header = await client.request("GET", "/bucket/key")
+            by_url = await client.follow("GET", "/bucket/key")
 
-        async def scenario(setting: Setting) -> None:
-            users = {
-                "InvalidAccessKeyId": replace(ALICE, access_key_id="NOBODYSKEY"),
-                "SignatureDoesNotMatch": replace(ALICE, secret_access_key="guessed"),
-                "AccessDenied": BOB,
-            }
-            for code, user in users.items():
-                client = Version2Client(setting.nobody, user)
-                by_header = await client.request("GET", "/bucket/key")
-                by_url = await client.follow("GET", "/bucket/key")
+            assert (by_header.status, by_header.error_code) == (403, code)
+            assert (by_url.status, by_url.error_code) == (403, code)
 
-                assert (by_header.status, by_header.error_code) == (403, code)
-                assert (by_url.status, by_url.error_code) == (403, code)
-
-        run(scenario)
-
-    def test_content_md5_is_checked(self) -> None:
+    async def test_content_md5_is_checked(self) -> None:
         """The signature promises no body, but Content-MD5 does."""
+        setting = await setting_with_object()
+        client = setting.alice_by_version_2
+        digest = base64.b64encode(hashlib.md5(b"another body").digest()).decode()
 
-        async def scenario(setting: Setting) -> None:
-            client = setting.alice_by_version_2
-            digest = base64.b64encode(hashlib.md5(b"another body").digest()).decode()
+        wrong = await client.request("PUT", "/bucket/new", b"a body", {"content-md5": digest})
+        bad = await client.request("PUT", "/bucket/new", b"body", {"content-md5": "AWS HAHA"})
+        right = await client.request("PUT", "/bucket/new", b"another body", {"content-md5": digest})
 
-            wrong = await client.request("PUT", "/bucket/new", b"a body", {"content-md5": digest})
-            bad = await client.request("PUT", "/bucket/new", b"body", {"content-md5": "AWS HAHA"})
-            right = await client.request(
-                "PUT", "/bucket/new", b"another body", {"content-md5": digest}
-            )
+        assert (wrong.status, wrong.error_code) == (400, "BadDigest")
+        assert (bad.status, bad.error_code) == (400, "InvalidDigest")
+        assert right.status == 200
 
-            assert (wrong.status, wrong.error_code) == (400, "BadDigest")
-            assert (bad.status, bad.error_code) == (400, "InvalidDigest")
-            assert right.status == 200
-
-        run(scenario)
-
-    def test_signed_chunks_are_refused(self) -> None:
+    async def test_signed_chunks_are_refused(self) -> None:
         """There is no key that the chunks could be signed with."""
+        setting = await setting_with_object()
+        answer = await setting.alice_by_version_2.request(
+            "PUT",
+            "/bucket/new",
+            b"0;chunk-signature=a\r\n\r\n",
+            {
+                "x-amz-content-sha256": "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
+                "x-amz-decoded-content-length": "0",
+            },
+        )
 
-        async def scenario(setting: Setting) -> None:
-            answer = await setting.alice_by_version_2.request(
-                "PUT",
-                "/bucket/new",
-                b"0;chunk-signature=a\r\n\r\n",
-                {
-                    "x-amz-content-sha256": "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
-                    "x-amz-decoded-content-length": "0",
-                },
-            )
+        assert (answer.status, answer.error_code) == (403, "AccessDenied")
 
-            assert (answer.status, answer.error_code) == (403, "AccessDenied")
-
-        run(scenario)
-
-    def test_unsigned_chunks_are_decoded(self) -> None:
+    async def test_unsigned_chunks_are_decoded(self) -> None:
         """A body may be framed, whatever the request is signed with."""
+        setting = await setting_with_object()
+        written = await setting.alice_by_version_2.request(
+            "PUT",
+            "/bucket/new",
+            b"4\r\nbody\r\n0\r\n\r\n",
+            {
+                "content-encoding": "aws-chunked",
+                "x-amz-content-sha256": "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+                "x-amz-decoded-content-length": "4",
+            },
+        )
+        read = await setting.alice.request("GET", "/bucket/new")
 
-        async def scenario(setting: Setting) -> None:
-            written = await setting.alice_by_version_2.request(
-                "PUT",
-                "/bucket/new",
-                b"4\r\nbody\r\n0\r\n\r\n",
-                {
-                    "content-encoding": "aws-chunked",
-                    "x-amz-content-sha256": "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
-                    "x-amz-decoded-content-length": "4",
-                },
-            )
-            read = await setting.alice.request("GET", "/bucket/new")
-
-            assert written.status == 200
-            assert read.body == b"body"
-
-        run(scenario)
+        assert written.status == 200
+        assert read.body == b"body"
 
 
 class TestSecurityToken:
     """Session tokens: no access key here is a temporary one."""
 
-    def test_token_is_refused_in_headers(self) -> None:
+    async def test_token_is_refused_in_headers(self) -> None:
         """Both versions answer InvalidToken, even to the right signature."""
+        setting = await setting_with_object()
+        token = {"x-amz-security-token": "token"}
 
-        async def scenario(setting: Setting) -> None:
-            token = {"x-amz-security-token": "token"}
+        for client in (setting.alice, setting.alice_by_version_2):
+            answer = await client.request("GET", "/bucket/key", headers=token)
 
-            for client in (setting.alice, setting.alice_by_version_2):
-                answer = await client.request("GET", "/bucket/key", headers=token)
+            assert (answer.status, answer.error_code) == (400, "InvalidToken")
 
-                assert (answer.status, answer.error_code) == (400, "InvalidToken")
-
-        run(scenario)
-
-    def test_token_is_refused_in_urls(self) -> None:
+    async def test_token_is_refused_in_urls(self) -> None:
         """In the query it is the same."""
+        setting = await setting_with_object()
+        by_version_2 = await setting.alice_by_version_2.follow(
+            "GET", "/bucket/key?x-amz-security-token=token"
+        )
+        signed = SignedRequest("GET", b"/bucket/key", b"X-Amz-Security-Token=token", {"host": HOST})
+        credentials = SigningCredentials(ALICE.access_key_id, ALICE.secret_access_key)
+        query = presign_query(signed, credentials, NOW_MS, 60).decode()
+        by_version_4 = await setting.nobody.request("GET", f"/bucket/key?{query}")
 
-        async def scenario(setting: Setting) -> None:
-            by_version_2 = await setting.alice_by_version_2.follow(
-                "GET", "/bucket/key?x-amz-security-token=token"
-            )
-            signed = SignedRequest(
-                "GET", b"/bucket/key", b"X-Amz-Security-Token=token", {"host": HOST}
-            )
-            credentials = SigningCredentials(ALICE.access_key_id, ALICE.secret_access_key)
-            query = presign_query(signed, credentials, NOW_MS, 60).decode()
-            by_version_4 = await setting.nobody.request("GET", f"/bucket/key?{query}")
+        assert (by_version_2.status, by_version_2.error_code) == (400, "InvalidToken")
+        assert (by_version_4.status, by_version_4.error_code) == (400, "InvalidToken")
 
-            assert (by_version_2.status, by_version_2.error_code) == (400, "InvalidToken")
-            assert (by_version_4.status, by_version_4.error_code) == (400, "InvalidToken")
-
-        run(scenario)
-
-    def test_token_of_nobody_is_ignored(self) -> None:
+    async def test_token_of_nobody_is_ignored(self) -> None:
         """An anonymous request stays an anonymous one."""
+        setting = await setting_with_object()
+        answer = await setting.nobody.request(
+            "GET", "/bucket/key", headers={"x-amz-security-token": "token"}
+        )
 
-        async def scenario(setting: Setting) -> None:
-            answer = await setting.nobody.request(
-                "GET", "/bucket/key", headers={"x-amz-security-token": "token"}
-            )
-
-            assert (answer.status, answer.error_code) == (403, "AccessDenied")
-
-        run(scenario)
+        assert (answer.status, answer.error_code) == (403, "AccessDenied")

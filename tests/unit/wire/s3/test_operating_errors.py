@@ -19,7 +19,7 @@ from rucket.model.errors import (
     RegionUnreachableError,
     StorageFullError,
 )
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 
 _SERVICE_UNAVAILABLE = (
     CommitUnknownError,
@@ -46,23 +46,20 @@ def _operating_errors() -> list[type[OperatingError]]:
 
 
 @pytest.mark.parametrize("cls", _operating_errors(), ids=lambda cls: cls.__name__)
-def test_an_operating_error_is_answered(cls: type[OperatingError]) -> None:
+async def test_an_operating_error_is_answered(cls: type[OperatingError]) -> None:
     """What may pass with 503 and when to try again, whatever subclass of it was raised; all else
     with 500, and a report for the log.
     """
+    setting = Setting()
+    setting.node.commits.failure = failure = cls.__new__(cls)  # each has arguments of its own
 
-    async def scenario(setting: Setting) -> None:
-        setting.node.commits.failure = failure = cls.__new__(cls)  # each has arguments of its own
+    answer = await setting.alice.request("PUT", "/bucket")
 
-        answer = await setting.alice.request("PUT", "/bucket")
-
-        if issubclass(cls, (*_SERVICE_UNAVAILABLE, OverloadedError)):
-            code = "SlowDown" if issubclass(cls, OverloadedError) else "ServiceUnavailable"
-            assert (answer.status, answer.error_code) == (503, code)
-            assert answer.headers["retry-after"] == "1"
-            assert not setting.records.crashes
-        else:
-            assert (answer.status, answer.error_code) == (500, "InternalError")
-            assert setting.records.crashes == [failure]
-
-    run(scenario)
+    if issubclass(cls, (*_SERVICE_UNAVAILABLE, OverloadedError)):
+        code = "SlowDown" if issubclass(cls, OverloadedError) else "ServiceUnavailable"
+        assert (answer.status, answer.error_code) == (503, code)
+        assert answer.headers["retry-after"] == "1"
+        assert not setting.records.crashes
+    else:
+        assert (answer.status, answer.error_code) == (500, "InternalError")
+        assert setting.records.crashes == [failure]

@@ -7,7 +7,6 @@ each operation), and who has it is asked of the naive evaluator.
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import json
 from types import MappingProxyType
@@ -414,15 +413,11 @@ def _is_unconfigured(answer: Answer) -> bool:
     return answer.error_code.endswith(expected)
 
 
-def test_whoever_may_is_served_and_nobody_else() -> None:
+async def test_whoever_may_is_served_and_nobody_else() -> None:
     """All operations on buckets and objects."""
-
-    async def scenario() -> None:
-        world = _World()
-        operations = await world.build()
-        assert sum([await _check(world, operation) for operation in operations]) > 1000
-
-    asyncio.run(scenario())
+    world = _World()
+    operations = await world.build()
+    assert sum([await _check(world, operation) for operation in operations]) > 1000
 
 
 _ALL = "arn:aws:s3:::bucket*"
@@ -475,62 +470,51 @@ def _described() -> Iterator[Operation]:
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_an_iam_user_may_do_exactly_what_a_policy_allows(place: str) -> None:
-    async def scenario() -> None:
-        world = _World()
-        operations = await world.build()
-        below = await user_below(world.setting)
-        world.keep()
-        await world.guard(Guard())
-        for operation in [*operations, *_described()]:
-            for statements, allows in _own_policies(operation):
-                await below.grant(place, *statements)
-                before = world.rows()
-                answer = await below.client.request(
-                    operation.method, operation.target, operation.body.encode(), operation.headers
-                )
-                case = (operation, statements, answer.status, answer.body)
-                expected = allows and _may(operation, Guard(), "alice")
-                assert _is_refused(answer) != expected, case
-                if world.rows() != before:
-                    assert expected, case
-                    await world.guard(Guard())
-
-    asyncio.run(scenario())
-
-
-def test_a_user_below_goes_on_with_no_upload_of_the_account_elsewhere() -> None:
-    """Who has begun an upload may list and end it, but they haven't, and no policy lets them."""
-
-    async def scenario() -> None:
-        setting = Setting()
-        await _done(setting.bob, "PUT", "/theirs", headers={"x-amz-acl": "public-read-write"})
-        started = await _done(setting.alice, "POST", "/theirs/key?uploads")
-        target = f"/theirs/key?uploadId={started.xml.findtext('UploadId', '')}"
-        below = await user_below(setting)
-
-        for method in ("GET", "DELETE"):
-            assert (await below.client.request(method, target)).status == 403
-        await below.may({"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::theirs/*"})
-        for method in ("GET", "DELETE"):
-            await _done(below.client, method, target)
-
-    asyncio.run(scenario())
-
-
-def test_every_operation_makes_sure_whose_the_bucket_is() -> None:
-    """Where the client says whose it should be."""
-
-    async def scenario() -> None:
-        world = _World()
-        for operation in await world.build():
-            headers = {**operation.headers, "x-amz-expected-bucket-owner": "111111111111"}
-            answer = await world.setting.alice.request(
-                operation.method, operation.target, operation.body.encode(), headers
+async def test_an_iam_user_may_do_exactly_what_a_policy_allows(place: str) -> None:
+    world = _World()
+    operations = await world.build()
+    below = await user_below(world.setting)
+    world.keep()
+    await world.guard(Guard())
+    for operation in [*operations, *_described()]:
+        for statements, allows in _own_policies(operation):
+            await below.grant(place, *statements)
+            before = world.rows()
+            answer = await below.client.request(
+                operation.method, operation.target, operation.body.encode(), operation.headers
             )
-            assert answer.status == 403, operation
+            case = (operation, statements, answer.status, answer.body)
+            expected = allows and _may(operation, Guard(), "alice")
+            assert _is_refused(answer) != expected, case
+            if world.rows() != before:
+                assert expected, case
+                await world.guard(Guard())
 
-    asyncio.run(scenario())
+
+async def test_a_user_below_goes_on_with_no_upload_of_the_account_elsewhere() -> None:
+    """Who has begun an upload may list and end it, but they haven't, and no policy lets them."""
+    setting = Setting()
+    await _done(setting.bob, "PUT", "/theirs", headers={"x-amz-acl": "public-read-write"})
+    started = await _done(setting.alice, "POST", "/theirs/key?uploads")
+    target = f"/theirs/key?uploadId={started.xml.findtext('UploadId', '')}"
+    below = await user_below(setting)
+
+    for method in ("GET", "DELETE"):
+        assert (await below.client.request(method, target)).status == 403
+    await below.may({"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::theirs/*"})
+    for method in ("GET", "DELETE"):
+        await _done(below.client, method, target)
+
+
+async def test_every_operation_makes_sure_whose_the_bucket_is() -> None:
+    """Where the client says whose it should be."""
+    world = _World()
+    for operation in await world.build():
+        headers = {**operation.headers, "x-amz-expected-bucket-owner": "111111111111"}
+        answer = await world.setting.alice.request(
+            operation.method, operation.target, operation.body.encode(), headers
+        )
+        assert answer.status == 403, operation
 
 
 def test_no_operation_is_forgotten() -> None:
@@ -543,28 +527,24 @@ def test_no_operation_is_forgotten() -> None:
     assert OPERATIONS.keys() == routes
 
 
-def test_each_key_of_a_deletion_is_decided_for_itself() -> None:
+async def test_each_key_of_a_deletion_is_decided_for_itself() -> None:
     """What may go goes, whatever becomes of the others."""
+    world = _World()
+    await world.build()
+    policy = {
+        "Effect": "Allow",
+        "Principal": {"CanonicalUser": BOB.canonical_id},
+        "Action": "s3:DeleteObject",
+        "Resource": "arn:aws:s3:::bucket/theirs",
+    }
+    await _done(world.setting.alice, "PUT", "/bucket?acl", headers={"x-amz-acl": "private"})
+    body = json.dumps({"Statement": policy}).encode()
+    await _done(world.setting.alice, "PUT", "/bucket?policy", body)
+    keys = "".join(f"<Object><Key>{key}</Key></Object>" for key in ("mine", "theirs"))
+    body = f"<Delete>{keys}</Delete>".encode()
 
-    async def scenario() -> None:
-        world = _World()
-        await world.build()
-        policy = {
-            "Effect": "Allow",
-            "Principal": {"CanonicalUser": BOB.canonical_id},
-            "Action": "s3:DeleteObject",
-            "Resource": "arn:aws:s3:::bucket/theirs",
-        }
-        await _done(world.setting.alice, "PUT", "/bucket?acl", headers={"x-amz-acl": "private"})
-        body = json.dumps({"Statement": policy}).encode()
-        await _done(world.setting.alice, "PUT", "/bucket?policy", body)
-        keys = "".join(f"<Object><Key>{key}</Key></Object>" for key in ("mine", "theirs"))
-        body = f"<Delete>{keys}</Delete>".encode()
+    answer = await _done(world.setting.bob, "POST", "/bucket?delete", body)
 
-        answer = await _done(world.setting.bob, "POST", "/bucket?delete", body)
-
-        assert answer.texts("Deleted/Key") == ["theirs"]
-        assert answer.texts("Error/Key") == ["mine"]
-        assert answer.texts("Error/Code") == ["AccessDenied"]
-
-    asyncio.run(scenario())
+    assert answer.texts("Deleted/Key") == ["theirs"]
+    assert answer.texts("Error/Key") == ["mine"]
+    assert answer.texts("Error/Code") == ["AccessDenied"]

@@ -11,7 +11,7 @@ import pytest
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.wire.app import make_app
 from tests.unit.service.encryption.keys import ring
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.user_below import PLACES, user_below
 
 if TYPE_CHECKING:
@@ -82,45 +82,39 @@ async def _start_upload(client: Client, headers: dict[str, str] | None = None) -
         ("POST /bucket?delete", {}, _deletion("<ETag>*</ETag>"), False),
     ],
 )
-def test_a_condition_on_the_contents_of_an_object_needs_get_object(
+async def test_a_condition_on_the_contents_of_an_object_needs_get_object(
     place: str, request_line: str, headers: dict[str, str], body: bytes, *, needs_reading: bool
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        for target in ("/bucket", "/bucket/a", "/bucket/source"):
-            await setting.alice.request("PUT", target)
-        upload = await _start_upload(setting.alice)
-        await setting.alice.request("PUT", f"{upload}&partNumber=1", b"data")
-        method, target = request_line.replace("UPLOAD", upload).split()
-        user = await user_below(setting)
+    setting = Setting()
+    for target in ("/bucket", "/bucket/a", "/bucket/source"):
+        await setting.alice.request("PUT", target)
+    upload = await _start_upload(setting.alice)
+    await setting.alice.request("PUT", f"{upload}&partNumber=1", b"data")
+    method, target = request_line.replace("UPLOAD", upload).split()
+    user = await user_below(setting)
 
-        await user.grant(place, _allow("PutObject DeleteObject"), _allow("GetObject", "source"))
-        assert _is_denied(await user.client.request(method, target, body, headers)) == needs_reading
-        await user.grant(place, _allow("PutObject DeleteObject GetObject"))
-        assert not _is_denied(await user.client.request(method, target, body, headers))
-
-    run(scenario)
+    await user.grant(place, _allow("PutObject DeleteObject"), _allow("GetObject", "source"))
+    assert _is_denied(await user.client.request(method, target, body, headers)) == needs_reading
+    await user.grant(place, _allow("PutObject DeleteObject GetObject"))
+    assert not _is_denied(await user.client.request(method, target, body, headers))
 
 
 @both_places
-def test_if_match_is_authorized_with_the_tags_of_the_existing_object(place: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        for team in ("red", "blue"):
-            await setting.alice.request(
-                "PUT", f"/bucket/{team}", b"", {"x-amz-tagging": f"t={team}"}
-            )
-        user = await user_below(setting)
-        is_red = {"StringEquals": {"s3:ExistingObjectTag/t": "red"}}
-        await user.grant(place, _allow("PutObject"), _allow("GetObject", Condition=is_red))
+async def test_if_match_is_authorized_with_the_tags_of_the_existing_object(place: str) -> None:
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    for team in ("red", "blue"):
+        await setting.alice.request("PUT", f"/bucket/{team}", b"", {"x-amz-tagging": f"t={team}"})
+    user = await user_below(setting)
+    is_red = {"StringEquals": {"s3:ExistingObjectTag/t": "red"}}
+    await user.grant(place, _allow("PutObject"), _allow("GetObject", Condition=is_red))
 
-        answers = [
-            await user.client.request("PUT", f"/bucket/{team}", b"", {"if-match": _WRONG})
-            for team in ("red", "blue")
-        ]
+    answers = [
+        await user.client.request("PUT", f"/bucket/{team}", b"", {"if-match": _WRONG})
+        for team in ("red", "blue")
+    ]
 
-        assert [answer.status for answer in answers] == [412, 403]
-
-    run(scenario)
+    assert [answer.status for answer in answers] == [412, 403]
 
 
 @both_places
@@ -134,62 +128,54 @@ def test_if_match_is_authorized_with_the_tags_of_the_existing_object(place: str)
         ("GetObjectLegalHold", "object-lock-legal-hold"),
     ],
 )
-def test_a_response_shows_only_the_tags_and_locks_that_the_requester_may_read(
+async def test_a_response_shows_only_the_tags_and_locks_that_the_requester_may_read(
     place: str, method: str, action: str, names: str
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request(
-            "PUT", "/bucket", b"", {"x-amz-bucket-object-lock-enabled": "true"}
-        )
-        await setting.alice.request("PUT", "/bucket/a", b"data", _LOCKED)
-        user = await user_below(setting)
-        await user.grant(place, _allow(f"GetObject {action}"))
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket", b"", {"x-amz-bucket-object-lock-enabled": "true"})
+    await setting.alice.request("PUT", "/bucket/a", b"data", _LOCKED)
+    user = await user_below(setting)
+    await user.grant(place, _allow(f"GetObject {action}"))
 
-        answer = await user.client.request(method, "/bucket/a")
+    answer = await user.client.request(method, "/bucket/a")
 
-        assert answer.status == 200
-        shown = {name for name in answer.headers if "lock" in name or "tagging" in name}
-        assert shown == {f"x-amz-{name}" for name in names.split()}
-
-    run(scenario)
+    assert answer.status == 200
+    shown = {name for name in answer.headers if "lock" in name or "tagging" in name}
+    assert shown == {f"x-amz-{name}" for name in names.split()}
 
 
 @both_places
-def test_a_listing_shows_owners_only_with_get_object_acl(place: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        for target in ("/bucket", "/bucket/a"):
-            await setting.alice.request("PUT", target)
-        user = await user_below(setting)
+async def test_a_listing_shows_owners_only_with_get_object_acl(place: str) -> None:
+    setting = Setting()
+    for target in ("/bucket", "/bucket/a"):
+        await setting.alice.request("PUT", target)
+    user = await user_below(setting)
 
-        for actions, owner_count in (("ListBucket", 0), ("ListBucket GetObjectAcl", 1)):
-            await user.grant(place, _allow(actions))
-            answer = await user.client.request("GET", "/bucket?list-type=2&fetch-owner=true")
-            assert answer.texts("Contents/Key") == ["a"]
-            assert len(answer.texts("Contents/Owner/ID")) == owner_count
-
-    run(scenario)
+    for actions, owner_count in (("ListBucket", 0), ("ListBucket GetObjectAcl", 1)):
+        await user.grant(place, _allow(actions))
+        answer = await user.client.request("GET", "/bucket?list-type=2&fetch-owner=true")
+        assert answer.texts("Contents/Key") == ["a"]
+        assert len(answer.texts("Contents/Owner/ID")) == owner_count
 
 
 @both_places
-def test_a_policy_that_requires_encryption_allows_the_parts_of_an_encrypted_upload(
+async def test_a_policy_that_requires_encryption_allows_the_parts_of_an_encrypted_upload(
     place: str,
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        user = await user_below(setting)
-        with_keys = replace(setting.node.gateway, encryption=ObjectEncryption(ring(1)))
-        user.client.application = make_app(with_keys)
-        is_encrypted = {"StringEquals": {"s3:x-amz-server-side-encryption": "AES256"}}
-        await user.grant(place, _allow("PutObject", Condition=is_encrypted))
-        upload = await _start_upload(user.client, {"x-amz-server-side-encryption": "AES256"})
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    user = await user_below(setting)
+    with_keys = replace(setting.node.gateway, encryption=ObjectEncryption(ring(1)))
+    user.client.application = make_app(with_keys)
+    is_encrypted = {"StringEquals": {"s3:x-amz-server-side-encryption": "AES256"}}
+    await user.grant(place, _allow("PutObject", Condition=is_encrypted))
+    upload = await _start_upload(user.client, {"x-amz-server-side-encryption": "AES256"})
 
-        part = await user.client.request("PUT", f"{upload}&partNumber=1", b"data")
-        completion = await user.client.request("POST", upload, _PARTS)
+    part = await user.client.request("PUT", f"{upload}&partNumber=1", b"data")
+    completion = await user.client.request("POST", upload, _PARTS)
 
-        assert (part.status, completion.status) == (200, 200)
-        assert (await user.client.request("POST", "/bucket/a?uploads")).status == 403
-
-    run(scenario)
+    assert (part.status, completion.status) == (200, 200)
+    assert (await user.client.request("POST", "/bucket/a?uploads")).status == 403
 
 
 @pytest.mark.parametrize(
@@ -206,44 +192,38 @@ def test_a_policy_that_requires_encryption_allows_the_parts_of_an_encrypted_uplo
         ),
     ],
 )
-def test_creating_a_bucket_needs_the_actions_of_its_header_values(
+async def test_creating_a_bucket_needs_the_actions_of_its_header_values(
     headers: dict[str, str], actions: str
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        user = await user_below(setting)
-        needed = f"CreateBucket {actions}"
-        for missing in needed.split():
-            await user.may(_allow(needed.replace(missing, "ListBucket")))
-            assert (await user.client.request("PUT", "/bucket", b"", headers)).status == 403
-        await user.may(_allow(needed))
-        assert (await user.client.request("PUT", "/bucket", b"", headers)).status == 200
-
-    run(scenario)
+    setting = Setting()
+    user = await user_below(setting)
+    needed = f"CreateBucket {actions}"
+    for missing in needed.split():
+        await user.may(_allow(needed.replace(missing, "ListBucket")))
+        assert (await user.client.request("PUT", "/bucket", b"", headers)).status == 403
+    await user.may(_allow(needed))
+    assert (await user.client.request("PUT", "/bucket", b"", headers)).status == 200
 
 
-def test_a_bucket_policy_does_not_let_another_account_guess_contents() -> None:
-    async def scenario(setting: Setting) -> None:
-        for target in ("/bucket", "/bucket/a"):
-            await setting.alice.request("PUT", target)
-        policy = {"Statement": _allow("PutObject", Principal="*")}
-        await setting.alice.request("PUT", "/bucket?policy", json.dumps(policy).encode())
+async def test_a_bucket_policy_does_not_let_another_account_guess_contents() -> None:
+    setting = Setting()
+    for target in ("/bucket", "/bucket/a"):
+        await setting.alice.request("PUT", target)
+    policy = {"Statement": _allow("PutObject", Principal="*")}
+    await setting.alice.request("PUT", "/bucket?policy", json.dumps(policy).encode())
 
-        for client in (setting.bob, setting.nobody):
-            guess = await client.request("PUT", "/bucket/a", b"", {"if-match": _WRONG})
-            assert guess.status == 403
-
-    run(scenario)
+    for client in (setting.bob, setting.nobody):
+        guess = await client.request("PUT", "/bucket/a", b"", {"if-match": _WRONG})
+        assert guess.status == 403
 
 
 @pytest.mark.parametrize("size_bytes", [20 * 1024 + 1, 1024 * 1024])
-def test_an_oversized_bucket_policy_is_malformed_and_changes_nothing(size_bytes: int) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        policy = json.dumps({"Statement": _allow("GetObject", Principal="*")}).encode()
+async def test_an_oversized_bucket_policy_is_malformed_and_changes_nothing(size_bytes: int) -> None:
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    policy = json.dumps({"Statement": _allow("GetObject", Principal="*")}).encode()
 
-        answer = await setting.alice.request("PUT", "/bucket?policy", policy.ljust(size_bytes))
+    answer = await setting.alice.request("PUT", "/bucket?policy", policy.ljust(size_bytes))
 
-        assert answer.error_code == "MalformedPolicy"
-        assert (await setting.alice.request("GET", "/bucket?policy")).status == 404
-
-    run(scenario)
+    assert answer.error_code == "MalformedPolicy"
+    assert (await setting.alice.request("GET", "/bucket?policy")).status == 404

@@ -14,7 +14,7 @@ from typing_extensions import override
 
 from tests.unit.fakes import ROOT
 from tests.unit.in_process_client import Client, Transfer
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.iam_client import Iam, document
 from tests.unit.wire.user_below import user_below
 
@@ -60,35 +60,33 @@ def _form(key_id: str, secret: str) -> bytes:
 
 @pytest.mark.parametrize("kind", _REQUESTS)
 @pytest.mark.parametrize("change", ["delete key", "deny", "unrelated"])
-def test_a_change_during_the_body_applies_to_the_request(kind: str, change: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        root = Iam(setting.node.gateway, ROOT.access_key_id, ROOT.secret_access_key)
-        await setting.root.request("PUT", "/data")
-        await setting.root.request("PUT", "/data/old", b"x")
-        user = await user_below(setting, ROOT.name)
-        await user.may({"Effect": "Allow", "Action": ["s3:*", "admin:*"], "Resource": "*"})
-        client, key = user.client, user.client.user
-        assert key is not None
-        (method, target, body), headers = _REQUESTS[kind], {}
-        if kind == "form":
-            client, headers = Client(client.application, None), _FORM_TYPE
-            body = _form(key.access_key_id, key.secret_access_key)
-        changes = {
-            "delete key": lambda: root.DeleteAccessKey(
-                UserName="worker", AccessKeyId=key.access_key_id
-            ),
-            "deny": lambda: root.PutUserPolicy(
-                UserName="worker", PolicyName="no", PolicyDocument=document("Deny", "*")
-            ),
-            "unrelated": lambda: root.CreateUser(UserName="other"),
-        }
-        transfer = _Interrupted(body, changes[change])
-        await client.exchange(method, target, transfer, body, headers)
-        response = transfer.answer()
-        if change == "unrelated":
-            assert response.status < 300, response.body
-        else:
-            is_retried = change == "deny" and kind.endswith("setting")
-            assert response.status == (503 if is_retried else 403), response.body
-
-    run(scenario)
+async def test_a_change_during_the_body_applies_to_the_request(kind: str, change: str) -> None:
+    setting = Setting()
+    root = Iam(setting.node.gateway, ROOT.access_key_id, ROOT.secret_access_key)
+    await setting.root.request("PUT", "/data")
+    await setting.root.request("PUT", "/data/old", b"x")
+    user = await user_below(setting, ROOT.name)
+    await user.may({"Effect": "Allow", "Action": ["s3:*", "admin:*"], "Resource": "*"})
+    client, key = user.client, user.client.user
+    assert key is not None
+    (method, target, body), headers = _REQUESTS[kind], {}
+    if kind == "form":
+        client, headers = Client(client.application, None), _FORM_TYPE
+        body = _form(key.access_key_id, key.secret_access_key)
+    changes = {
+        "delete key": lambda: root.DeleteAccessKey(
+            UserName="worker", AccessKeyId=key.access_key_id
+        ),
+        "deny": lambda: root.PutUserPolicy(
+            UserName="worker", PolicyName="no", PolicyDocument=document("Deny", "*")
+        ),
+        "unrelated": lambda: root.CreateUser(UserName="other"),
+    }
+    transfer = _Interrupted(body, changes[change])
+    await client.exchange(method, target, transfer, body, headers)
+    response = transfer.answer()
+    if change == "unrelated":
+        assert response.status < 300, response.body
+    else:
+        is_retried = change == "deny" and kind.endswith("setting")
+        assert response.status == (503 if is_retried else 403), response.body

@@ -10,7 +10,7 @@ from rucket.wire.app import make_app
 from rucket.wire.sigv4.signature import MalformedAuthFieldError, parse_credential
 from tests.unit.fakes import ALICE, SETTINGS
 from tests.unit.in_process_client import Client
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 
 _ORIGIN = "https://app.example.com"
 _ALLOWED = "access-control-allow-origin"
@@ -20,32 +20,30 @@ _RULES = (
 )
 
 
-def test_the_default_origins_apply_until_a_bucket_has_its_own_rules() -> None:
-    async def scenario(setting: Setting) -> None:
-        settings = replace(SETTINGS, cors_origins=("https://*.example.com",))
-        browser = Client(make_app(setting.node.with_settings(settings)), None)
+async def test_the_default_origins_apply_until_a_bucket_has_its_own_rules() -> None:
+    setting = Setting()
+    settings = replace(SETTINGS, cors_origins=("https://*.example.com",))
+    browser = Client(make_app(setting.node.with_settings(settings)), None)
 
-        async def preflight(client: Client, origin: str) -> tuple[int, str | None]:
-            headers = {
-                "origin": origin,
-                "access-control-request-method": "PUT",
-                "access-control-request-headers": "content-type",
-            }
-            response = await client.request("OPTIONS", "/photos/key", headers=headers)
-            return response.status, response.headers.get(_ALLOWED)
+    async def preflight(client: Client, origin: str) -> tuple[int, str | None]:
+        headers = {
+            "origin": origin,
+            "access-control-request-method": "PUT",
+            "access-control-request-headers": "content-type",
+        }
+        response = await client.request("OPTIONS", "/photos/key", headers=headers)
+        return response.status, response.headers.get(_ALLOWED)
 
-        await setting.alice.request("PUT", "/photos")
-        assert await preflight(browser, _ORIGIN) == (204, _ORIGIN)
-        assert await preflight(browser, "https://example.com.evil.test") == (403, None)
-        assert await preflight(setting.nobody, _ORIGIN) == (403, None)
-        denied = await browser.request("GET", "/photos", headers={"origin": _ORIGIN})
-        assert (denied.status, denied.headers[_ALLOWED]) == (403, _ORIGIN)
-        assert "ETag" in denied.headers["access-control-expose-headers"]
+    await setting.alice.request("PUT", "/photos")
+    assert await preflight(browser, _ORIGIN) == (204, _ORIGIN)
+    assert await preflight(browser, "https://example.com.evil.test") == (403, None)
+    assert await preflight(setting.nobody, _ORIGIN) == (403, None)
+    denied = await browser.request("GET", "/photos", headers={"origin": _ORIGIN})
+    assert (denied.status, denied.headers[_ALLOWED]) == (403, _ORIGIN)
+    assert "ETag" in denied.headers["access-control-expose-headers"]
 
-        await setting.alice.request("PUT", "/photos?cors", body=_RULES)
-        assert await preflight(browser, _ORIGIN) == (403, None)
-
-    run(scenario)
+    await setting.alice.request("PUT", "/photos?cors", body=_RULES)
+    assert await preflight(browser, _ORIGIN) == (403, None)
 
 
 @pytest.mark.parametrize(
@@ -60,44 +58,38 @@ def test_the_default_origins_apply_until_a_bucket_has_its_own_rules() -> None:
         ("OPTIONS", "/minio/admin/v3/info", False),
     ],
 )
-def test_the_default_origins_do_not_apply_to_administration(
+async def test_the_default_origins_do_not_apply_to_administration(
     method: str, target: str, *, is_exposed: bool
 ) -> None:
-    async def scenario(setting: Setting) -> None:
-        gateway = setting.node.with_settings(replace(SETTINGS, cors_origins=("*",)))
-        headers = {"origin": _ORIGIN, "access-control-request-method": "GET"}
-        response = await Client(make_app(gateway), ALICE).request(method, target, headers=headers)
-        assert (_ALLOWED in response.headers) == is_exposed
-
-    run(scenario)
+    setting = Setting()
+    gateway = setting.node.with_settings(replace(SETTINGS, cors_origins=("*",)))
+    headers = {"origin": _ORIGIN, "access-control-request-method": "GET"}
+    response = await Client(make_app(gateway), ALICE).request(method, target, headers=headers)
+    assert (_ALLOWED in response.headers) == is_exposed
 
 
-def test_any_region_is_accepted_only_on_request() -> None:
+async def test_any_region_is_accepted_only_on_request() -> None:
     credential = "key/20260101/eu-west-1/s3/aws4_request"
     assert parse_credential(credential, "us-east-1 *").region == "eu-west-1"
     with pytest.raises(MalformedAuthFieldError):
         parse_credential(credential, "us-east-1")
 
-    async def scenario(setting: Setting) -> None:
-        gateway = setting.node.with_settings(replace(SETTINGS, accepts_any_region=True))
-        body = (
-            b"<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint>"
-            b"</CreateBucketConfiguration>"
-        )
-        assert (await setting.alice.request("PUT", "/photos", body=body)).status == 400
-        lenient = Client(make_app(gateway), ALICE)
-        assert (await lenient.request("PUT", "/photos", body=body)).status == 200
-
-    run(scenario)
+    setting = Setting()
+    gateway = setting.node.with_settings(replace(SETTINGS, accepts_any_region=True))
+    body = (
+        b"<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint>"
+        b"</CreateBucketConfiguration>"
+    )
+    assert (await setting.alice.request("PUT", "/photos", body=body)).status == 400
+    lenient = Client(make_app(gateway), ALICE)
+    assert (await lenient.request("PUT", "/photos", body=body)).status == 200
 
 
 @pytest.mark.parametrize(
     "element", ["<Bucket><Type>Directory</Type></Bucket>", "<Location><Name>az1</Name></Location>"]
 )
-def test_directory_buckets_are_refused(element: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        body = f"<CreateBucketConfiguration>{element}</CreateBucketConfiguration>".encode()
-        assert (await setting.alice.request("PUT", "/photos", body=body)).status == 501
-        assert (await setting.alice.request("HEAD", "/photos")).status == 404
-
-    run(scenario)
+async def test_directory_buckets_are_refused(element: str) -> None:
+    setting = Setting()
+    body = f"<CreateBucketConfiguration>{element}</CreateBucketConfiguration>".encode()
+    assert (await setting.alice.request("PUT", "/photos", body=body)).status == 501
+    assert (await setting.alice.request("HEAD", "/photos")).status == 404

@@ -13,7 +13,7 @@ from rucket.wire.app import make_app
 from rucket.wire.s3.slow_responses import SIZE_BYTES
 from tests.unit.fakes import ALICE, SETTINGS
 from tests.unit.in_process_client import Client
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.encryption_requests import SSE_C
 
 if TYPE_CHECKING:
@@ -54,78 +54,64 @@ async def _with_source() -> Setting:
 
 
 @pytest.mark.parametrize("delay_s", [0.0, 0.5], ids=["quick", "slow"])
-def test_a_copy_that_takes_long_begins_to_answer(delay_s: float) -> None:
+async def test_a_copy_that_takes_long_begins_to_answer(delay_s: float) -> None:
     """With white space, which readers of XML skip; one that doesn't answers as ever."""
-
-    async def scenario(_: Setting) -> None:
-        setting = await _with_source()
-        client = _slow_client(setting, delay_s)
-        answer = await client.request("PUT", "/bucket/copy", b"", COPY)
-        assert answer.status == 200
-        assert answer.xml.tag == "CopyObjectResult"
-        assert answer.xml.findtext("ETag")
-        assert (len(answer.body) == SIZE_BYTES) == bool(delay_s)
-        assert answer.body.startswith(b"<?xml")
-        if delay_s:
-            assert answer.body.partition(b"\n")[2].startswith(b"   ")
-        assert (await setting.alice.request("GET", "/bucket/copy")).body == b"bytes"
-
-    run(scenario)
+    setting = await _with_source()
+    client = _slow_client(setting, delay_s)
+    answer = await client.request("PUT", "/bucket/copy", b"", COPY)
+    assert answer.status == 200
+    assert answer.xml.tag == "CopyObjectResult"
+    assert answer.xml.findtext("ETag")
+    assert (len(answer.body) == SIZE_BYTES) == bool(delay_s)
+    assert answer.body.startswith(b"<?xml")
+    if delay_s:
+        assert answer.body.partition(b"\n")[2].startswith(b"   ")
+    assert (await setting.alice.request("GET", "/bucket/copy")).body == b"bytes"
 
 
-def test_a_copy_that_fails_late_says_so_in_its_document() -> None:
+async def test_a_copy_that_fails_late_says_so_in_its_document() -> None:
     """The status has been sent by then; early it is the error's."""
-
-    async def scenario(_: Setting) -> None:
-        setting = await _with_source()
-        setting.node.commits.failure = StorageFullError("the disk is full")
-        early = await setting.alice.request("PUT", "/bucket/copy", b"", COPY)
-        late = await _slow_client(setting, 0.5).request("PUT", "/bucket/copy", b"", COPY)
-        assert (early.status, late.status) == (503, 200)
-        assert early.error_code == late.error_code == "ServiceUnavailable"
-        assert not setting.records.crashes
-
-    run(scenario)
+    setting = await _with_source()
+    setting.node.commits.failure = StorageFullError("the disk is full")
+    early = await setting.alice.request("PUT", "/bucket/copy", b"", COPY)
+    late = await _slow_client(setting, 0.5).request("PUT", "/bucket/copy", b"", COPY)
+    assert (early.status, late.status) == (503, 200)
+    assert early.error_code == late.error_code == "ServiceUnavailable"
+    assert not setting.records.crashes
 
 
 _VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 
 
-def test_a_slow_copy_and_a_slow_completion_report_their_versions() -> None:
-    async def scenario(_: Setting) -> None:
-        setting = await _with_source()
-        alice, slow = setting.alice, _slow_client(setting, 0.2)
-        await alice.request("PUT", "/bucket?versioning", _VERSIONING)
-        source = await alice.request("PUT", "/bucket/source", b"bytes")
-        upload_id = (await alice.request("POST", "/bucket/parts?uploads")).texts("UploadId")[0]
-        upload = f"/bucket/parts?uploadId={upload_id}"
-        part = await slow.request("PUT", f"{upload}&partNumber=1", b"", COPY)
-        parts = (
-            "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber>"
-            f"<ETag>{part.texts('ETag')[0]}</ETag></Part></CompleteMultipartUpload>"
-        )
-        answers = {
-            "copy": await slow.request("PUT", "/bucket/copy", b"", COPY),
-            "parts": await slow.request("POST", upload, parts.encode()),
-        }
-        for key, answer in answers.items():
-            head = await alice.request("HEAD", f"/bucket/{key}")
-            assert answer.headers["x-amz-version-id"] == head.headers["x-amz-version-id"]
-        source_version = source.headers["x-amz-version-id"]
-        for answer in (part, answers["copy"]):
-            assert answer.headers["x-amz-copy-source-version-id"] == source_version
-
-    run(scenario)
+async def test_a_slow_copy_and_a_slow_completion_report_their_versions() -> None:
+    setting = await _with_source()
+    alice, slow = setting.alice, _slow_client(setting, 0.2)
+    await alice.request("PUT", "/bucket?versioning", _VERSIONING)
+    source = await alice.request("PUT", "/bucket/source", b"bytes")
+    upload_id = (await alice.request("POST", "/bucket/parts?uploads")).texts("UploadId")[0]
+    upload = f"/bucket/parts?uploadId={upload_id}"
+    part = await slow.request("PUT", f"{upload}&partNumber=1", b"", COPY)
+    parts = (
+        "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber>"
+        f"<ETag>{part.texts('ETag')[0]}</ETag></Part></CompleteMultipartUpload>"
+    )
+    answers = {
+        "copy": await slow.request("PUT", "/bucket/copy", b"", COPY),
+        "parts": await slow.request("POST", upload, parts.encode()),
+    }
+    for key, answer in answers.items():
+        head = await alice.request("HEAD", f"/bucket/{key}")
+        assert answer.headers["x-amz-version-id"] == head.headers["x-amz-version-id"]
+    source_version = source.headers["x-amz-version-id"]
+    for answer in (part, answers["copy"]):
+        assert answer.headers["x-amz-copy-source-version-id"] == source_version
 
 
-def test_a_slow_copy_keeps_its_encryption_headers() -> None:
-    async def scenario(_: Setting) -> None:
-        setting = await _with_source()
-        settings = replace(SETTINGS, allows_customer_keys_without_tls=True)
-        setting.node.gateway = setting.node.with_settings(settings)
-        quick = await _slow_client(setting, 0).request("PUT", "/bucket/a", b"", COPY | SSE_C)
-        slow = await _slow_client(setting, 0.5).request("PUT", "/bucket/b", b"", COPY | SSE_C)
-        names = [name for name in SSE_C if not name.endswith("-key")]
-        assert [slow.headers[name] for name in names] == [quick.headers[name] for name in names]
-
-    run(scenario)
+async def test_a_slow_copy_keeps_its_encryption_headers() -> None:
+    setting = await _with_source()
+    settings = replace(SETTINGS, allows_customer_keys_without_tls=True)
+    setting.node.gateway = setting.node.with_settings(settings)
+    quick = await _slow_client(setting, 0).request("PUT", "/bucket/a", b"", COPY | SSE_C)
+    slow = await _slow_client(setting, 0.5).request("PUT", "/bucket/b", b"", COPY | SSE_C)
+    names = [name for name in SSE_C if not name.endswith("-key")]
+    assert [slow.headers[name] for name in names] == [quick.headers[name] for name in names]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
 from rucket.wire.app import make_app
@@ -16,18 +14,15 @@ from tests.unit.in_process_client import Client
     ("name", "value", "status"),
     [("expect", "100-continue", 200), ("x-amz-meta-a", "100-continue", 403), ("expect", "x", 403)],
 )
-def test_only_a_header_that_proxies_consume_may_be_missing(name, value, status, monkeypatch):
+async def test_only_a_header_that_proxies_consume_may_be_missing(name, value, status, monkeypatch):
     monkeypatch.setattr(signer, "_NEVER_SIGNED", frozenset({"authorization"}))
 
-    async def scenario():
-        application = make_app(Node().gateway)
+    application = make_app(Node().gateway)
 
-        async def proxy(scope, receive, send):
-            scope["headers"] = [pair for pair in scope["headers"] if pair[0] != name.encode()]
-            await application(scope, receive, send)
+    async def proxy(scope, receive, send):
+        scope["headers"] = [pair for pair in scope["headers"] if pair[0] != name.encode()]
+        await application(scope, receive, send)
 
-        client = Client(proxy)
-        await client.request("PUT", "/bucket")
-        assert (await client.request("PUT", "/bucket/a", b"x", {name: value})).status == status
-
-    asyncio.run(scenario())
+    client = Client(proxy)
+    await client.request("PUT", "/bucket")
+    assert (await client.request("PUT", "/bucket/a", b"x", {name: value})).status == status

@@ -13,7 +13,7 @@ from rucket.model.errors import AccessDenied
 from rucket.wire.s3.objects.post_policy import check_form_policy
 from tests.unit.fakes import NOW_MS
 from tests.unit.in_process_client import Transfer
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.form_parts import FILE, HEADERS, field
 
 if TYPE_CHECKING:
@@ -42,78 +42,63 @@ async def send(setting: Setting, pieces: list[bytes]) -> tuple[Answer, int]:
     ],
     ids=["a-long-value", "fields-without-value", "headers", "nothing"],
 )
-def test_what_comes_before_the_file_is_bounded(piece: bytes) -> None:
+async def test_what_comes_before_the_file_is_bounded(piece: bytes) -> None:
     """Whatever it is made of: it is in memory until somebody has been found who may send it."""
+    setting = Setting()
+    begin = {b"x": field("key", "k")[:-2], b"\r": b""}.get(piece[:1], field("key", "k"))
 
-    async def scenario(setting: Setting) -> None:
-        begin = {b"x": field("key", "k")[:-2], b"\r": b""}.get(piece[:1], field("key", "k"))
+    answer, _ = await send(setting, [begin, *[piece] * 500, field("key", "k"), FILE])
 
-        answer, _ = await send(setting, [begin, *[piece] * 500, field("key", "k"), FILE])
-
-        assert answer.error_code == "MaxPostPreDataLengthExceededError"
-        assert (await setting.alice.request("GET", "/bucket")).texts("Contents/Key") == []
-
-    run(scenario)
+    assert answer.error_code == "MaxPostPreDataLengthExceededError"
+    assert (await setting.alice.request("GET", "/bucket")).texts("Contents/Key") == []
 
 
 @pytest.mark.parametrize("name", ["Cache-Control", "Content-Type", "x-amz-storage-class"])
-def test_a_field_with_a_line_break_stands_for_no_header(name: str) -> None:
+async def test_a_field_with_a_line_break_stands_for_no_header(name: str) -> None:
     """Sent back with the object, it would pass for another one, or keep the object from going."""
+    setting = Setting()
+    answer, _ = await send(setting, [field("key", "k"), field(name, "a\r\nb: c"), FILE])
 
-    async def scenario(setting: Setting) -> None:
-        answer, _ = await send(setting, [field("key", "k"), field(name, "a\r\nb: c"), FILE])
-
-        assert (answer.status, answer.error_code) == (400, "InvalidArgument")
-
-    run(scenario)
+    assert (answer.status, answer.error_code) == (400, "InvalidArgument")
 
 
-def test_metadata_of_several_lines_comes_back() -> None:
+async def test_metadata_of_several_lines_comes_back() -> None:
     """A browser sends the line breaks of a text; so does the server, encoded."""
+    setting = Setting()
+    fields = [field("key", "k"), field("acl", "public-read"), field("x-amz-meta-a", "é\r\nb")]
+    await send(setting, [*fields, FILE])
 
-    async def scenario(setting: Setting) -> None:
-        fields = [field("key", "k"), field("acl", "public-read"), field("x-amz-meta-a", "é\r\nb")]
-        await send(setting, [*fields, FILE])
+    got = await setting.alice.request("HEAD", "/bucket/k")
 
-        got = await setting.alice.request("HEAD", "/bucket/k")
-
-        assert got.headers["x-amz-meta-a"] == "=?UTF-8?Q?=C3=A9=0D=0Ab?="
-
-    run(scenario)
+    assert got.headers["x-amz-meta-a"] == "=?UTF-8?Q?=C3=A9=0D=0Ab?="
 
 
 @pytest.mark.parametrize("address", ["http://a.example/\r\nb: c", "http://[", "javascript:a"])
-def test_nobody_is_sent_to_an_address_that_is_none(address: str) -> None:
+async def test_nobody_is_sent_to_an_address_that_is_none(address: str) -> None:
     """The answer is the one without an address."""
+    setting = Setting()
+    fields = [field("key", "k"), field("success_action_redirect", address)]
 
-    async def scenario(setting: Setting) -> None:
-        fields = [field("key", "k"), field("success_action_redirect", address)]
+    answer, _ = await send(setting, [*fields, FILE])
 
-        answer, _ = await send(setting, [*fields, FILE])
-
-        assert answer.status == 204
-
-    run(scenario)
+    assert answer.status == 204
 
 
-def test_the_name_of_the_file_counts_in_all_fields() -> None:
+async def test_the_name_of_the_file_counts_in_all_fields() -> None:
     """Many forms give it to the metadata, or to where the browser goes."""
+    setting = Setting()
+    fields = {
+        "key": "in/${filename}",
+        "acl": "public-read",
+        "x-amz-meta-name": "${filename}",
+        "Content-Disposition": 'attachment; filename="${filename}"',
+    }
+    await send(setting, [*(field(name, value) for name, value in fields.items()), FILE])
 
-    async def scenario(setting: Setting) -> None:
-        fields = {
-            "key": "in/${filename}",
-            "acl": "public-read",
-            "x-amz-meta-name": "${filename}",
-            "Content-Disposition": 'attachment; filename="${filename}"',
-        }
-        await send(setting, [*(field(name, value) for name, value in fields.items()), FILE])
+    got = await setting.alice.request("HEAD", "/bucket/in/f")
 
-        got = await setting.alice.request("HEAD", "/bucket/in/f")
-
-        assert got.headers["x-amz-meta-name"] == "f"
-        assert got.headers["content-disposition"] == 'attachment; filename="f"'
-
-    run(scenario)
+    assert got.headers["x-amz-meta-name"] == "f"
+    assert got.headers["content-disposition"] == 'attachment; filename="f"'
 
 
 def test_a_policy_may_escape_as_s3_has_it() -> None:

@@ -7,7 +7,7 @@ import pytest
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, ROOT
 from tests.unit.in_process_client import Client
-from tests.unit.service.replicating_sites import settle, with_sites
+from tests.unit.service.replicating_sites import settle
 from tests.unit.service.sessions.deferred_work import VERSIONING
 from tests.unit.wire.key_callers import KEYS, allow, configured
 
@@ -45,7 +45,6 @@ def _iam_changes(policy_arn):
 
 
 @pytest.mark.parametrize("version", [5, 6])
-@with_sites
 async def test_iam_revocations_stay_in_force(sites, version):
     eu, us = await sites.add("eu", version), await sites.add("us", version)
     await settle(eu, us)
@@ -106,7 +105,6 @@ S3_CHANGES = {
 
 
 @pytest.mark.parametrize("target", S3_CHANGES)
-@with_sites
 async def test_s3_revocations_stay_in_force(sites, target):
     eu, us = await sites.add("eu"), await sites.add("us")
     grant, revocation = S3_CHANGES[target]
@@ -141,7 +139,6 @@ async def test_s3_revocations_stay_in_force(sites, target):
         ({"disabled": True}, [{"disabled": True}, {"disabled": False}]),
     ],
 )
-@with_sites
 async def test_an_owner_cannot_restore_a_service_key_from_another_region(
     sites, revocation, changes
 ):
@@ -158,7 +155,6 @@ async def test_an_owner_cannot_restore_a_service_key_from_another_region(
     assert [await key.at(site.gateway).status("GET") for site in (eu, us)] == [403, 403]
 
 
-@with_sites
 async def test_only_an_administrator_enables_a_key_that_was_disabled_before_the_upgrade(sites):
     site = await sites.add(version=5)
     root, alice = configured(site, ROOT), configured(site, ALICE)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 
 import pytest
@@ -29,35 +28,26 @@ async def _with_bucket(*, as_aws: bool) -> Client:
 
 
 @pytest.mark.parametrize(("as_aws", "status"), [(True, 403), (False, 200)])
-def test_a_new_bucket_blocks_customer_keys_only_with_the_aws_defaults(as_aws, status):
-    async def scenario():
-        client = await _with_bucket(as_aws=as_aws)
-        assert (await client.request("PUT", "/bucket/plain", b"x")).status == 200
-        copy = {**SSE_C, "x-amz-copy-source": "/bucket/plain"}
-        assert (await client.request("PUT", "/bucket/a", b"x", SSE_C)).status == status
-        assert (await client.request("PUT", "/bucket/b", b"", copy)).status == status
-        assert (await client.request("POST", "/bucket/c?uploads", b"", SSE_C)).status == status
-
-    asyncio.run(scenario())
+async def test_a_new_bucket_blocks_customer_keys_only_with_the_aws_defaults(as_aws, status):
+    client = await _with_bucket(as_aws=as_aws)
+    assert (await client.request("PUT", "/bucket/plain", b"x")).status == 200
+    copy = {**SSE_C, "x-amz-copy-source": "/bucket/plain"}
+    assert (await client.request("PUT", "/bucket/a", b"x", SSE_C)).status == status
+    assert (await client.request("PUT", "/bucket/b", b"", copy)).status == status
+    assert (await client.request("POST", "/bucket/c?uploads", b"", SSE_C)).status == status
 
 
-def test_only_an_explicit_request_allows_customer_keys():
-    async def scenario():
-        client = await _with_bucket(as_aws=True)
-        assert (await client.request("DELETE", "/bucket?encryption")).status == 204
-        shown = await client.request("GET", "/bucket?encryption")
-        assert shown.texts("Rule/BlockedEncryptionTypes/EncryptionType") == ["SSE-C"]
-        assert (await client.request("PUT", "/bucket?encryption", ALLOW)).status == 200
-        assert (await client.request("PUT", "/bucket/a", b"x", SSE_C)).status == 200
-
-    asyncio.run(scenario())
+async def test_only_an_explicit_request_allows_customer_keys():
+    client = await _with_bucket(as_aws=True)
+    assert (await client.request("DELETE", "/bucket?encryption")).status == 204
+    shown = await client.request("GET", "/bucket?encryption")
+    assert shown.texts("Rule/BlockedEncryptionTypes/EncryptionType") == ["SSE-C"]
+    assert (await client.request("PUT", "/bucket?encryption", ALLOW)).status == 200
+    assert (await client.request("PUT", "/bucket/a", b"x", SSE_C)).status == 200
 
 
-def test_the_block_does_not_make_a_copy_onto_itself_legal():
-    async def scenario():
-        client = await _with_bucket(as_aws=True)
-        await client.request("PUT", "/bucket/a", b"x")
-        copied = await client.request("PUT", "/bucket/a", b"", {"x-amz-copy-source": "/bucket/a"})
-        assert copied.error_code == "InvalidRequest"
-
-    asyncio.run(scenario())
+async def test_the_block_does_not_make_a_copy_onto_itself_legal():
+    client = await _with_bucket(as_aws=True)
+    await client.request("PUT", "/bucket/a", b"x")
+    copied = await client.request("PUT", "/bucket/a", b"", {"x-amz-copy-source": "/bucket/a"})
+    assert copied.error_code == "InvalidRequest"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import hashlib
 import zlib
@@ -42,7 +41,7 @@ DIGESTS = {
     "kept",
     [None, ChecksumAlgorithm.SHA256, ChecksumAlgorithm.MD5, ChecksumAlgorithm.CRC64NVME],
 )
-def test_nothing_is_hashed_twice(
+async def test_nothing_is_hashed_twice(
     algorithm: str, payload_hash: str, kept: ChecksumAlgorithm | None, *, declares_md5: bool
 ) -> None:
     """What headers promise, what the signature does and what is kept share their hashers, and each
@@ -55,24 +54,20 @@ def test_nothing_is_hashed_twice(
     if declares_md5:
         headers["content-md5"] = base64.b64encode(MD5).decode()
 
-    async def scenario() -> ChecksummedBody:
-        tasks = AsyncioTasks(1)
-        context = SigningContext(b"", "", "", "", parse_payload_hash(payload_hash))
-        transfer = Transfer(deque([DATA[:4], DATA[4:]]))
-        settings = replace(SETTINGS, body_size_bytes_max=500)
-        incoming = IncomingBytes(transfer.receive, headers, tasks, FakeClock(), settings)
-        promises = parse_declared_digests(headers, context, checksum_covers_body=True)
-        request_body = RequestBody(
-            incoming, headers, context, promises, settings, tasks, UploadMemory()
-        )
-        body = ChecksummedBody(request_body, kept)
-        while piece := await body.read():
-            for hasher in body.hashers():
-                hasher.update(piece)
-        body.verify()
-        return body
-
-    body = asyncio.run(scenario())
+    tasks = AsyncioTasks(1)
+    context = SigningContext(b"", "", "", "", parse_payload_hash(payload_hash))
+    transfer = Transfer(deque([DATA[:4], DATA[4:]]))
+    settings = replace(SETTINGS, body_size_bytes_max=500)
+    incoming = IncomingBytes(transfer.receive, headers, tasks, FakeClock(), settings)
+    promises = parse_declared_digests(headers, context, checksum_covers_body=True)
+    request_body = RequestBody(
+        incoming, headers, context, promises, settings, tasks, UploadMemory()
+    )
+    body = ChecksummedBody(request_body, kept)
+    while piece := await body.read():
+        for hasher in body.hashers():
+            hasher.update(piece)
+    body.verify()
 
     digests = [hasher.digest() for hasher in body.hashers()]
     assert len(digests) == len(set(digests))

@@ -30,7 +30,7 @@ from rucket.service.identity.users import derived_account_id
 from rucket.wire.s3.protocol.request_conditions import RequestConditions
 from tests.support.paths import REPOSITORY
 from tests.unit.fakes import ALICE, BOB, NOW_MS, SETTINGS
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.s3.protocol.sample_request import REQUEST
 from tests.unit.wire.user_below import PLACES, user_below
 
@@ -136,41 +136,39 @@ def test_log_delivery_provides_its_service_name(key: str) -> None:
         ("s3:BucketTag/team", "red"),
     ],
 )
-def test_a_condition_on_the_bucket_decides(place: str, key: str, value: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        tagging = f"<Tagging><TagSet>{_TAGS.format('red')}</TagSet></Tagging>"
-        await setting.alice.request("PUT", "/bucket?tagging", tagging.encode())
-        user = await user_below(setting)
+async def test_a_condition_on_the_bucket_decides(place: str, key: str, value: str) -> None:
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    tagging = f"<Tagging><TagSet>{_TAGS.format('red')}</TagSet></Tagging>"
+    await setting.alice.request("PUT", "/bucket?tagging", tagging.encode())
+    user = await user_below(setting)
 
-        for wanted, status in ((value, 200), ("other", 403)):
-            await user.grant(place, _statement(key, wanted))
-            for method, target in (("PUT", "/bucket/a"), ("GET", "/bucket/a"), ("GET", "/bucket")):
-                assert (await user.client.request(method, target)).status == status
-
-    run(scenario)
+    for wanted, status in ((value, 200), ("other", 403)):
+        await user.grant(place, _statement(key, wanted))
+        for method, target in (("PUT", "/bucket/a"), ("GET", "/bucket/a"), ("GET", "/bucket")):
+            assert (await user.client.request(method, target)).status == status
 
 
 @pytest.mark.parametrize(("account", "status"), [(_BOB_ACCOUNT, 200), (_ALICE_ACCOUNT, 403)])
-def test_the_resource_account_of_a_foreign_bucket_is_its_owner(account: str, status: int) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.bob.request(
-            "PUT", "/bucket", b"", {"x-amz-object-ownership": "BucketOwnerEnforced"}
-        )
-        user = await user_below(setting)
-        conditional = _statement("aws:ResourceAccount", account)
-        policy = _document({**conditional, "Principal": "*"})
-        await setting.bob.request("PUT", "/bucket?policy", policy)
-        await user.may(conditional)
-        deletion = b"<Delete><Object><Key>a</Key></Object></Delete>"
+async def test_the_resource_account_of_a_foreign_bucket_is_its_owner(
+    account: str, status: int
+) -> None:
+    setting = Setting()
+    await setting.bob.request(
+        "PUT", "/bucket", b"", {"x-amz-object-ownership": "BucketOwnerEnforced"}
+    )
+    user = await user_below(setting)
+    conditional = _statement("aws:ResourceAccount", account)
+    policy = _document({**conditional, "Principal": "*"})
+    await setting.bob.request("PUT", "/bucket?policy", policy)
+    await user.may(conditional)
+    deletion = b"<Delete><Object><Key>a</Key></Object></Delete>"
 
-        for client in (user.client, setting.nobody):
-            assert (await client.request("PUT", "/bucket/a")).status == status
-            assert (await client.request("GET", "/bucket/a")).status == status
-            deleted = await client.request("POST", "/bucket?delete", deletion)
-            assert bool(deleted.texts("Deleted/Key")) == (status == 200)
-
-    run(scenario)
+    for client in (user.client, setting.nobody):
+        assert (await client.request("PUT", "/bucket/a")).status == status
+        assert (await client.request("GET", "/bucket/a")).status == status
+        deleted = await client.request("POST", "/bucket?delete", deletion)
+        assert bool(deleted.texts("Deleted/Key")) == (status == 200)
 
 
 @pytest.mark.parametrize(
@@ -185,37 +183,33 @@ def test_the_resource_account_of_a_foreign_bucket_is_its_owner(account: str, sta
         ("aws:TagKeys", "team", f"<Tags>{_TAGS.format('red')}</Tags>"),
     ],
 )
-def test_a_condition_on_a_new_bucket_decides(key: str, value: str, element: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        user = await user_below(setting)
-        await user.may(_statement(key, value))
-        body = f"<CreateBucketConfiguration>{element}</CreateBucketConfiguration>".encode()
+async def test_a_condition_on_a_new_bucket_decides(key: str, value: str, element: str) -> None:
+    setting = Setting()
+    user = await user_below(setting)
+    await user.may(_statement(key, value))
+    body = f"<CreateBucketConfiguration>{element}</CreateBucketConfiguration>".encode()
 
-        assert (await user.client.request("PUT", "/bucket")).status == 403
-        assert (await user.client.request("PUT", "/bucket", body)).status == 200
-
-    run(scenario)
+    assert (await user.client.request("PUT", "/bucket")).status == 403
+    assert (await user.client.request("PUT", "/bucket", body)).status == 200
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_a_condition_on_the_tags_of_a_request_decides(place: str) -> None:
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        user = await user_below(setting)
-        await user.grant(
-            place,
-            _statement("aws:RequestTag/team", "red", "s3:TagResource"),
-            _statement("aws:TagKeys", "team", "s3:UntagResource"),
-        )
-        target = "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket"
+async def test_a_condition_on_the_tags_of_a_request_decides(place: str) -> None:
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    user = await user_below(setting)
+    await user.grant(
+        place,
+        _statement("aws:RequestTag/team", "red", "s3:TagResource"),
+        _statement("aws:TagKeys", "team", "s3:UntagResource"),
+    )
+    target = "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket"
 
-        for team, status in (("red", 204), ("blue", 403)):
-            body = f"<TagResourceRequest><Tags>{_TAGS.format(team)}</Tags></TagResourceRequest>"
-            assert (await user.client.request("POST", target, body.encode())).status == status
-        for key, status in (("team", 204), ("other", 403)):
-            assert (await user.client.request("DELETE", f"{target}?tagKeys={key}")).status == status
-
-    run(scenario)
+    for team, status in (("red", 204), ("blue", 403)):
+        body = f"<TagResourceRequest><Tags>{_TAGS.format(team)}</Tags></TagResourceRequest>"
+        assert (await user.client.request("POST", target, body.encode())).status == status
+    for key, status in (("team", 204), ("other", 403)):
+        assert (await user.client.request("DELETE", f"{target}?tagKeys={key}")).status == status
 
 
 def test_a_key_that_older_nodes_reject_waits_for_the_end_of_the_upgrade() -> None:

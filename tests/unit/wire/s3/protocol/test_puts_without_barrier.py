@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from dataclasses import replace
 from functools import partial
@@ -75,22 +74,17 @@ class LaggingNode(FakeCluster):
         return [each for each in self.node.commits.commands if isinstance(each, PutObject)]
 
 
-def run(scenario):
-    async def body():
-        node = LaggingNode()
-        await node.owner.request("PUT", "/bucket")
-        await scenario(node)
-
-    asyncio.run(body())
+async def node_with_bucket():
+    node = LaggingNode()
+    await node.owner.request("PUT", "/bucket")
+    return node
 
 
 @pytest.mark.parametrize("target", ["/bucket/key", "/bucket/key?x-id=PutObject"])
-def test_a_plain_put_needs_no_barrier_and_one_command(target):
-    async def scenario(node):
-        assert (await node.alice.request("PUT", target, BLOB)).status == 200
-        assert (node.barrier_count, len(node.puts)) == (0, 1)
-
-    run(scenario)
+async def test_a_plain_put_needs_no_barrier_and_one_command(target):
+    node = await node_with_bucket()
+    assert (await node.alice.request("PUT", target, BLOB)).status == 200
+    assert (node.barrier_count, len(node.puts)) == (0, 1)
 
 
 @pytest.mark.parametrize(
@@ -102,146 +96,125 @@ def test_a_plain_put_needs_no_barrier_and_one_command(target):
         ("/bucket/new", PROVISIONAL_BODY_BYTES_MAX + 1, {}),
     ],
 )
-def test_a_put_that_reads_objects_or_is_large_waits_for_a_barrier(target, size_bytes, headers):
-    async def scenario(node):
-        node.miss("PUT", "/bucket/key", INLINE)
-        assert (await node.alice.request("PUT", target, bytes(size_bytes), headers)).status == 200
-        assert node.barrier_count == 1
-
-    run(scenario)
-
-
-@pytest.mark.parametrize("body", [b"", INLINE, BLOB, LARGE], ids=len)
-def test_a_missed_revocation_refuses_the_put_and_leaves_nothing(body):
-    async def scenario(node):
-        await node.owner.request("PUT", "/bucket?policy", BOB_MAY_WRITE)
-        node.miss("DELETE", "/bucket?policy")
-
-        assert (await node.bob.request("PUT", "/bucket/key", body)).status == 403
-        assert (await node.owner.request("HEAD", "/bucket/key")).status == 404
-        assert not node.node.blobs.blobs
-
-    run(scenario)
-
-
-def test_a_revocation_during_an_upload_refuses_it_on_a_single_server_too():
-    async def scenario(node):
-        await node.owner.request("PUT", "/bucket?policy", BOB_MAY_WRITE)
-        node.miss("DELETE", "/bucket?policy")
-        bob = Client(make_app(replace(node.current, commits=node)), BOB)
-
-        assert (await bob.request("PUT", "/bucket/key", LARGE)).status == 403
-        assert not node.node.blobs.blobs
-
-    run(scenario)
-
-
-def test_a_denial_is_explained_by_the_current_policy():
-    async def scenario(node):
-        statement = {**json.loads(BOB_MAY_WRITE)["Statement"], "Effect": "Deny", "Principal": "*"}
-        old, new = (json.dumps({"Statement": {**statement, "Sid": sid}}).encode() for sid in "AB")
-        await node.owner.request("PUT", "/bucket?policy", old)
-        node.miss("PUT", "/bucket?policy", new)
-
-        answer = await node.alice.request("PUT", "/bucket/key", b"", {"x-rucket-explain": "true"})
-
-        assert json.loads(dict(answer.headers)["x-rucket-denial"])["statement"] == "B"
-
-    run(scenario)
-
-
-def test_a_missed_grant_or_bucket_is_not_a_reason_to_refuse():
-    async def scenario(node):
-        node.miss("PUT", "/bucket?policy", BOB_MAY_WRITE)
-        assert (await node.bob.request("PUT", "/bucket/key", BLOB)).status == 200
-        node.miss("PUT", "/new")
-        assert (await node.alice.request("PUT", "/new/key", BLOB)).status == 200
-        assert (await node.alice.request("PUT", "/missing/key", BLOB)).status == 404
-
-    run(scenario)
+async def test_a_put_that_reads_objects_or_is_large_waits_for_a_barrier(
+    target, size_bytes, headers
+):
+    node = await node_with_bucket()
+    node.miss("PUT", "/bucket/key", INLINE)
+    assert (await node.alice.request("PUT", target, bytes(size_bytes), headers)).status == 200
+    assert node.barrier_count == 1
 
 
 @pytest.mark.parametrize("body", [b"", INLINE, BLOB, LARGE], ids=len)
-def test_a_missed_encryption_default_encrypts_the_object(body):
-    async def scenario(node):
-        node.miss("PUT", "/bucket?encryption", AES256)
+async def test_a_missed_revocation_refuses_the_put_and_leaves_nothing(body):
+    node = await node_with_bucket()
+    await node.owner.request("PUT", "/bucket?policy", BOB_MAY_WRITE)
+    node.miss("DELETE", "/bucket?policy")
 
-        written = await node.alice.request("PUT", "/bucket/key", body)
-
-        read = await node.owner.request("GET", "/bucket/key")
-        assert (written.headers[HEADER], read.headers[HEADER]) == ("AES256", "AES256")
-        assert (read.body, read.headers["etag"]) == (body, written.headers["etag"])
-        assert len(node.node.blobs.blobs) == (len(body) > len(INLINE))
-        assert body not in node.node.blobs.blobs.values()
-
-    run(scenario)
+    assert (await node.bob.request("PUT", "/bucket/key", body)).status == 403
+    assert (await node.owner.request("HEAD", "/bucket/key")).status == 404
+    assert not node.node.blobs.blobs
 
 
-def test_a_missed_recreation_puts_the_object_into_the_new_locked_bucket():
-    async def scenario(node):
-        node.miss("DELETE", "/bucket")
-        node.miss("PUT", "/bucket", b"", {"x-amz-bucket-object-lock-enabled": "true"})
+async def test_a_revocation_during_an_upload_refuses_it_on_a_single_server_too():
+    node = await node_with_bucket()
+    await node.owner.request("PUT", "/bucket?policy", BOB_MAY_WRITE)
+    node.miss("DELETE", "/bucket?policy")
+    bob = Client(make_app(replace(node.current, commits=node)), BOB)
 
-        written = await node.alice.request("PUT", "/bucket/key", BLOB)
-
-        read = await node.owner.request("GET", "/bucket/key")
-        assert read.body == BLOB
-        assert read.headers["x-amz-version-id"] == written.headers["x-amz-version-id"]
-
-    run(scenario)
+    assert (await bob.request("PUT", "/bucket/key", LARGE)).status == 403
+    assert not node.node.blobs.blobs
 
 
-def test_only_a_missed_membership_change_stores_the_body_again():
-    async def scenario(node):
-        node.miss("PUT", "/other")
-        await node.alice.request("PUT", "/bucket/first", BLOB)
-        node.missed.append(node.add_node)
-        await node.alice.request("PUT", "/bucket/second", BLOB)
+async def test_a_denial_is_explained_by_the_current_policy():
+    node = await node_with_bucket()
+    statement = {**json.loads(BOB_MAY_WRITE)["Statement"], "Effect": "Deny", "Principal": "*"}
+    old, new = (json.dumps({"Statement": {**statement, "Sid": sid}}).encode() for sid in "AB")
+    await node.owner.request("PUT", "/bucket?policy", old)
+    node.miss("PUT", "/bucket?policy", new)
 
-        first, first_again, second, second_again = (put.content for put in node.puts)
-        assert first == first_again
-        assert second != second_again
-        assert len(node.node.blobs.blobs) == 2
-        assert (await node.owner.request("GET", "/bucket/second")).body == BLOB
+    answer = await node.alice.request("PUT", "/bucket/key", b"", {"x-rucket-explain": "true"})
 
-    run(scenario)
+    assert json.loads(dict(answer.headers)["x-rucket-denial"])["statement"] == "B"
 
 
-def test_constant_changes_cost_a_put_one_more_command():
-    async def scenario(node):
-        node.before_every_commit = partial(
-            node.owner.request, "PUT", "/bucket?policy", BOB_MAY_WRITE
-        )
-        await node.before_every_commit()
-
-        assert (await node.bob.request("PUT", "/bucket/key", BLOB)).status == 200
-        assert len(node.puts) <= 2
-
-    run(scenario)
+async def test_a_missed_grant_or_bucket_is_not_a_reason_to_refuse():
+    node = await node_with_bucket()
+    node.miss("PUT", "/bucket?policy", BOB_MAY_WRITE)
+    assert (await node.bob.request("PUT", "/bucket/key", BLOB)).status == 200
+    node.miss("PUT", "/new")
+    assert (await node.alice.request("PUT", "/new/key", BLOB)).status == 200
+    assert (await node.alice.request("PUT", "/missing/key", BLOB)).status == 404
 
 
-def test_an_unknown_outcome_of_the_second_command_keeps_the_blob():
-    async def scenario(node):
-        async def fail_second():
-            if node.puts:
-                raise CommitUnknownError("the node process was killed")
+@pytest.mark.parametrize("body", [b"", INLINE, BLOB, LARGE], ids=len)
+async def test_a_missed_encryption_default_encrypts_the_object(body):
+    node = await node_with_bucket()
+    node.miss("PUT", "/bucket?encryption", AES256)
 
-        node.miss("PUT", "/other")
-        node.before_every_commit = fail_second
+    written = await node.alice.request("PUT", "/bucket/key", body)
 
-        assert (await node.alice.request("PUT", "/bucket/key", BLOB)).status == 503
-        assert list(node.node.blobs.blobs.values()) == [BLOB]
+    read = await node.owner.request("GET", "/bucket/key")
+    assert (written.headers[HEADER], read.headers[HEADER]) == ("AES256", "AES256")
+    assert (read.body, read.headers["etag"]) == (body, written.headers["etag"])
+    assert len(node.node.blobs.blobs) == (len(body) > len(INLINE))
+    assert body not in node.node.blobs.blobs.values()
 
-    run(scenario)
+
+async def test_a_missed_recreation_puts_the_object_into_the_new_locked_bucket():
+    node = await node_with_bucket()
+    node.miss("DELETE", "/bucket")
+    node.miss("PUT", "/bucket", b"", {"x-amz-bucket-object-lock-enabled": "true"})
+
+    written = await node.alice.request("PUT", "/bucket/key", BLOB)
+
+    read = await node.owner.request("GET", "/bucket/key")
+    assert read.body == BLOB
+    assert read.headers["x-amz-version-id"] == written.headers["x-amz-version-id"]
 
 
-def test_changes_to_objects_leave_the_epoch_unchanged():
-    async def scenario(node):
-        before = node.node.index.read(authorization_epoch)
-        await node.owner.request("PUT", "/bucket/key", BLOB)
-        await node.owner.request("POST", "/bucket/key?uploads")
-        await node.owner.request("DELETE", "/bucket/key")
+async def test_only_a_missed_membership_change_stores_the_body_again():
+    node = await node_with_bucket()
+    node.miss("PUT", "/other")
+    await node.alice.request("PUT", "/bucket/first", BLOB)
+    node.missed.append(node.add_node)
+    await node.alice.request("PUT", "/bucket/second", BLOB)
 
-        assert node.node.index.read(authorization_epoch) == before != 0
+    first, first_again, second, second_again = (put.content for put in node.puts)
+    assert first == first_again
+    assert second != second_again
+    assert len(node.node.blobs.blobs) == 2
+    assert (await node.owner.request("GET", "/bucket/second")).body == BLOB
 
-    run(scenario)
+
+async def test_constant_changes_cost_a_put_one_more_command():
+    node = await node_with_bucket()
+    node.before_every_commit = partial(node.owner.request, "PUT", "/bucket?policy", BOB_MAY_WRITE)
+    await node.before_every_commit()
+
+    assert (await node.bob.request("PUT", "/bucket/key", BLOB)).status == 200
+    assert len(node.puts) <= 2
+
+
+async def test_an_unknown_outcome_of_the_second_command_keeps_the_blob():
+    node = await node_with_bucket()
+
+    async def fail_second():
+        if node.puts:
+            raise CommitUnknownError("the node process was killed")
+
+    node.miss("PUT", "/other")
+    node.before_every_commit = fail_second
+
+    assert (await node.alice.request("PUT", "/bucket/key", BLOB)).status == 503
+    assert list(node.node.blobs.blobs.values()) == [BLOB]
+
+
+async def test_changes_to_objects_leave_the_epoch_unchanged():
+    node = await node_with_bucket()
+    before = node.node.index.read(authorization_epoch)
+    await node.owner.request("PUT", "/bucket/key", BLOB)
+    await node.owner.request("POST", "/bucket/key?uploads")
+    await node.owner.request("DELETE", "/bucket/key")
+
+    assert node.node.index.read(authorization_epoch) == before != 0

@@ -13,7 +13,7 @@ from rucket.service.authorization.requester import ANONYMOUS
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.s3.protocol.request_conditions import RequestConditions, access_of
 from tests.unit.fakes import BOB
-from tests.unit.wire.app_setting import Setting, run
+from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.s3.protocol.sample_request import REQUEST
 
 if TYPE_CHECKING:
@@ -134,184 +134,157 @@ async def _status(client: Client, target: str, body: str = "x", **headers: str) 
     return (await client.request("PUT", target, body.encode(), named)).status
 
 
-def test_what_is_written_besides_bytes_has_permissions_of_its_own() -> None:
+async def test_what_is_written_besides_bytes_has_permissions_of_its_own() -> None:
     """Tags and ACLs may be denied; a lock has to be allowed."""
+    setting = Setting()
+    bob, until = setting.bob, "2030-01-01T00:00:00Z"
+    locked = {
+        "x_amz_object_lock_mode": "COMPLIANCE",
+        "x_amz_object_lock_retain_until_date": until,
+        "content_md5": "ndTkYSaMgDT1yFZOFVxnpg==",  # of the body
+    }
+    await _guard(setting, {"Effect": "Allow", "Action": "s3:PutObject"})
+    assert await _status(bob, "/bucket/a") == 200
+    assert await _status(bob, "/bucket/a", x_amz_tagging="a=b", x_amz_acl="private") == 200
+    assert await _status(bob, "/bucket/a", **locked) == 403
+    assert await _status(bob, "/bucket/a", x_amz_object_lock_legal_hold="ON") == 403
 
-    async def scenario(setting: Setting) -> None:
-        bob, until = setting.bob, "2030-01-01T00:00:00Z"
-        locked = {
-            "x_amz_object_lock_mode": "COMPLIANCE",
-            "x_amz_object_lock_retain_until_date": until,
-            "content_md5": "ndTkYSaMgDT1yFZOFVxnpg==",  # of the body
-        }
-        await _guard(setting, {"Effect": "Allow", "Action": "s3:PutObject"})
-        assert await _status(bob, "/bucket/a") == 200
-        assert await _status(bob, "/bucket/a", x_amz_tagging="a=b", x_amz_acl="private") == 200
-        assert await _status(bob, "/bucket/a", **locked) == 403
-        assert await _status(bob, "/bucket/a", x_amz_object_lock_legal_hold="ON") == 403
-
-        actions = ["s3:PutObjectTagging", "s3:PutObjectAcl"]
-        await _guard(
-            setting,
-            {"Effect": "Allow", "Action": ["s3:PutObject", "s3:PutObjectRetention"]},
-            {"Effect": "Deny", "Action": actions},
-        )
-        assert await _status(bob, "/bucket/a", **locked) == 200
-        assert await _status(bob, "/bucket/a", x_amz_tagging="a=b") == 403
-        assert await _status(setting.alice, "/bucket/a", x_amz_acl="public-read") == 403
-        assert await _status(setting.alice, "/bucket/a", x_amz_acl="private") == 200
-
-    run(scenario)
+    actions = ["s3:PutObjectTagging", "s3:PutObjectAcl"]
+    await _guard(
+        setting,
+        {"Effect": "Allow", "Action": ["s3:PutObject", "s3:PutObjectRetention"]},
+        {"Effect": "Deny", "Action": actions},
+    )
+    assert await _status(bob, "/bucket/a", **locked) == 200
+    assert await _status(bob, "/bucket/a", x_amz_tagging="a=b") == 403
+    assert await _status(setting.alice, "/bucket/a", x_amz_acl="public-read") == 403
+    assert await _status(setting.alice, "/bucket/a", x_amz_acl="private") == 200
 
 
-def test_a_copy_has_tags_that_its_maker_may_read() -> None:
+async def test_a_copy_has_tags_that_its_maker_may_read() -> None:
     """Or none, where they want none."""
+    setting = Setting()
+    await _guard(setting, {"Effect": "Allow", "Action": "s3:GetObject"})
+    await setting.bob.request("PUT", "/mine")
+    copy = {"x_amz_copy_source": "/bucket/tagged"}
 
-    async def scenario(setting: Setting) -> None:
-        await _guard(setting, {"Effect": "Allow", "Action": "s3:GetObject"})
-        await setting.bob.request("PUT", "/mine")
-        copy = {"x_amz_copy_source": "/bucket/tagged"}
-
-        assert await _status(setting.bob, "/mine/copy", "", **copy) == 403
-        assert (
-            await _status(setting.bob, "/mine/copy", "", x_amz_tagging_directive="REPLACE", **copy)
-            == 200
-        )
-        await _guard(
-            setting, {"Effect": "Allow", "Action": ["s3:GetObject", "s3:GetObjectTagging"]}
-        )
-        assert await _status(setting.bob, "/mine/copy", "", **copy) == 200
-
-    run(scenario)
+    assert await _status(setting.bob, "/mine/copy", "", **copy) == 403
+    assert (
+        await _status(setting.bob, "/mine/copy", "", x_amz_tagging_directive="REPLACE", **copy)
+        == 200
+    )
+    await _guard(setting, {"Effect": "Allow", "Action": ["s3:GetObject", "s3:GetObjectTagging"]})
+    assert await _status(setting.bob, "/mine/copy", "", **copy) == 200
 
 
-def test_nobody_gives_by_a_copy_the_tags_that_they_may_not_give() -> None:
+async def test_nobody_gives_by_a_copy_the_tags_that_they_may_not_give() -> None:
     """Policies let others in by an object's tags, wherever these come from."""
+    setting = Setting()
+    bob = setting.bob
+    public = {"StringEquals": {"s3:RequestObjectTag/public": "yes"}}
+    await _guard(
+        setting,
+        {"Effect": "Allow", "Action": "s3:PutObject"},
+        {"Effect": "Deny", "Action": "s3:PutObjectTagging", "Condition": public},
+    )
+    await bob.request("PUT", "/mine")
+    for key, tags in {"public": "public=yes", "other": "public=no"}.items():
+        await bob.request("PUT", f"/mine/{key}", b"x", {"x-amz-tagging": tags})
 
-    async def scenario(setting: Setting) -> None:
-        bob = setting.bob
-        public = {"StringEquals": {"s3:RequestObjectTag/public": "yes"}}
-        await _guard(
-            setting,
-            {"Effect": "Allow", "Action": "s3:PutObject"},
-            {"Effect": "Deny", "Action": "s3:PutObjectTagging", "Condition": public},
-        )
-        await bob.request("PUT", "/mine")
-        for key, tags in {"public": "public=yes", "other": "public=no"}.items():
-            await bob.request("PUT", f"/mine/{key}", b"x", {"x-amz-tagging": tags})
-
-        assert await _status(bob, "/bucket/a", x_amz_tagging="public=yes") == 403
-        assert await _status(bob, "/bucket/a", "", x_amz_copy_source="/mine/public") == 403
-        assert await _status(bob, "/bucket/a", "", x_amz_copy_source="/mine/other") == 200
-        untagged = {"x_amz_copy_source": "/mine/public", "x_amz_tagging_directive": "REPLACE"}
-        assert await _status(bob, "/bucket/a", "", **untagged) == 200
-
-    run(scenario)
+    assert await _status(bob, "/bucket/a", x_amz_tagging="public=yes") == 403
+    assert await _status(bob, "/bucket/a", "", x_amz_copy_source="/mine/public") == 403
+    assert await _status(bob, "/bucket/a", "", x_amz_copy_source="/mine/other") == 200
+    untagged = {"x_amz_copy_source": "/mine/public", "x_amz_tagging_directive": "REPLACE"}
+    assert await _status(bob, "/bucket/a", "", **untagged) == 200
 
 
-def test_nor_by_another_name() -> None:
+async def test_nor_by_another_name() -> None:
     """Where a policy keeps tags from the objects of a folder, a tagged one can't be moved there."""
+    setting = Setting()
+    await setting.alice.request("PUT", "/bucket")
+    await setting.alice.request("PUT", "/bucket/tagged", b"x", {"x-amz-tagging": "a=b"})
+    folder = {"Principal": "*", "Resource": "arn:aws:s3:::bucket/public/*"}
+    kept = {"Statement": {"Effect": "Deny", "Action": "s3:PutObjectTagging", **folder}}
+    await setting.alice.request("PUT", "/bucket?policy", json.dumps(kept).encode())
+    old = {"x_amz_rename_source": "bucket/tagged"}
 
-    async def scenario(setting: Setting) -> None:
-        await setting.alice.request("PUT", "/bucket")
-        await setting.alice.request("PUT", "/bucket/tagged", b"x", {"x-amz-tagging": "a=b"})
-        folder = {"Principal": "*", "Resource": "arn:aws:s3:::bucket/public/*"}
-        kept = {"Statement": {"Effect": "Deny", "Action": "s3:PutObjectTagging", **folder}}
-        await setting.alice.request("PUT", "/bucket?policy", json.dumps(kept).encode())
-        old = {"x_amz_rename_source": "bucket/tagged"}
-
-        assert await _status(setting.alice, "/bucket/public/a?renameObject", "", **old) == 403
-        assert await _status(setting.alice, "/bucket/a?renameObject", "", **old) == 200
-
-    run(scenario)
+    assert await _status(setting.alice, "/bucket/public/a?renameObject", "", **old) == 403
+    assert await _status(setting.alice, "/bucket/a?renameObject", "", **old) == 200
 
 
-def test_conditions_see_what_is_in_a_body() -> None:
+async def test_conditions_see_what_is_in_a_body() -> None:
     """Tags, and how long a lock is to last."""
+    setting = Setting()
+    tags = "<Tagging><TagSet><Tag><Key>team</Key><Value>{}</Value></Tag></TagSet></Tagging>"
+    lock = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>{}</RetainUntilDate></Retention>"
+    await _guard(
+        setting,
+        {
+            "Effect": "Allow",
+            "Principal": {"CanonicalUser": BOB.canonical_id},
+            "Action": "s3:PutObjectTagging",
+            "Condition": {"StringEquals": {"s3:RequestObjectTag/team": "red"}},
+        },
+        {
+            "Effect": "Deny",
+            "Action": "s3:PutObjectRetention",
+            "Condition": {"NumericGreaterThan": {"s3:object-lock-remaining-retention-days": "30"}},
+        },
+    )
 
-    async def scenario(setting: Setting) -> None:
-        tags = "<Tagging><TagSet><Tag><Key>team</Key><Value>{}</Value></Tag></TagSet></Tagging>"
-        lock = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>{}</RetainUntilDate></Retention>"
-        await _guard(
-            setting,
-            {
-                "Effect": "Allow",
-                "Principal": {"CanonicalUser": BOB.canonical_id},
-                "Action": "s3:PutObjectTagging",
-                "Condition": {"StringEquals": {"s3:RequestObjectTag/team": "red"}},
-            },
-            {
-                "Effect": "Deny",
-                "Action": "s3:PutObjectRetention",
-                "Condition": {
-                    "NumericGreaterThan": {"s3:object-lock-remaining-retention-days": "30"}
-                },
-            },
-        )
-
-        assert await _status(setting.bob, "/bucket/tagged?tagging", tags.format("red")) == 200
-        assert await _status(setting.bob, "/bucket/tagged?tagging", tags.format("blue")) == 403
-        assert await _status(setting.bob, "/bucket/tagged?tagging", "<Tagging>") == 403
-        assert (
-            await _status(setting.alice, "/bucket/tagged?retention", lock.format("2023-12-01"))
-            == 200
-        )
-        assert (
-            await _status(setting.alice, "/bucket/tagged?retention", lock.format("2024-12-01"))
-            == 403
-        )
-
-    run(scenario)
+    assert await _status(setting.bob, "/bucket/tagged?tagging", tags.format("red")) == 200
+    assert await _status(setting.bob, "/bucket/tagged?tagging", tags.format("blue")) == 403
+    assert await _status(setting.bob, "/bucket/tagged?tagging", "<Tagging>") == 403
+    assert (
+        await _status(setting.alice, "/bucket/tagged?retention", lock.format("2023-12-01")) == 200
+    )
+    assert (
+        await _status(setting.alice, "/bucket/tagged?retention", lock.format("2024-12-01")) == 403
+    )
 
 
-def test_a_version_that_a_policy_keeps_can_t_be_reached_in_other_ways() -> None:
+async def test_a_version_that_a_policy_keeps_can_t_be_reached_in_other_ways() -> None:
     """Its id may stand in the list of what is to be deleted, or in the source of a copy."""
-
-    async def scenario(setting: Setting) -> None:
-        alice = setting.alice
-        await alice.request("PUT", "/bucket")
-        versioned = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        await alice.request("PUT", "/bucket?versioning", versioned)
-        kept = (await alice.request("PUT", "/bucket/key", b"x")).headers["x-amz-version-id"]
-        document = {
-            "Statement": {
-                "Effect": "Deny",
-                "Principal": "*",
-                "Action": ["s3:GetObjectVersion", "s3:DeleteObjectVersion"],
-                "Resource": "arn:aws:s3:::bucket/*",
-                "Condition": {"StringEquals": {"s3:VersionId": kept}},
-            }
+    setting = Setting()
+    alice = setting.alice
+    await alice.request("PUT", "/bucket")
+    versioned = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    await alice.request("PUT", "/bucket?versioning", versioned)
+    kept = (await alice.request("PUT", "/bucket/key", b"x")).headers["x-amz-version-id"]
+    document = {
+        "Statement": {
+            "Effect": "Deny",
+            "Principal": "*",
+            "Action": ["s3:GetObjectVersion", "s3:DeleteObjectVersion"],
+            "Resource": "arn:aws:s3:::bucket/*",
+            "Condition": {"StringEquals": {"s3:VersionId": kept}},
         }
-        await alice.request("PUT", "/bucket?policy", json.dumps(document).encode())
-        named = f"<Object><Key>key</Key><VersionId>{kept}</VersionId></Object>"
+    }
+    await alice.request("PUT", "/bucket?policy", json.dumps(document).encode())
+    named = f"<Object><Key>key</Key><VersionId>{kept}</VersionId></Object>"
 
-        deleted = await alice.request("DELETE", f"/bucket/key?versionId={kept}")
-        listed = await alice.request("POST", "/bucket?delete", f"<Delete>{named}</Delete>".encode())
-        source = {"x-amz-copy-source": f"/bucket/key?versionId={kept}"}
-        copied = await alice.request("PUT", "/bucket/copy", b"", source)
+    deleted = await alice.request("DELETE", f"/bucket/key?versionId={kept}")
+    listed = await alice.request("POST", "/bucket?delete", f"<Delete>{named}</Delete>".encode())
+    source = {"x-amz-copy-source": f"/bucket/key?versionId={kept}"}
+    copied = await alice.request("PUT", "/bucket/copy", b"", source)
 
-        assert (deleted.status, copied.status) == (403, 403)
-        assert listed.texts("Error/Code") == ["AccessDenied"]
-        assert (await alice.request("HEAD", "/bucket/key")).status == 200
-
-    run(scenario)
+    assert (deleted.status, copied.status) == (403, 403)
+    assert listed.texts("Error/Code") == ["AccessDenied"]
+    assert (await alice.request("HEAD", "/bucket/key")).status == 200
 
 
-def test_a_deletion_may_say_for_each_key_what_it_is_to_be() -> None:
+async def test_a_deletion_may_say_for_each_key_what_it_is_to_be() -> None:
     """A policy that wants it said takes that for If-Match."""
+    setting = Setting()
+    alice = setting.alice
+    unconditional = {"Null": {"s3:if-match": "true"}}
+    await _guard(
+        setting, {"Effect": "Deny", "Action": "s3:DeleteObject", "Condition": unconditional}
+    )
+    etag = (await alice.request("HEAD", "/bucket/tagged")).headers["etag"]
+    keys = ("<Key>tagged</Key>", f"<Key>tagged</Key><ETag>{etag}</ETag>")
+    bodies = [f"<Delete><Object>{key}</Object></Delete>".encode() for key in keys]
 
-    async def scenario(setting: Setting) -> None:
-        alice = setting.alice
-        unconditional = {"Null": {"s3:if-match": "true"}}
-        await _guard(
-            setting, {"Effect": "Deny", "Action": "s3:DeleteObject", "Condition": unconditional}
-        )
-        etag = (await alice.request("HEAD", "/bucket/tagged")).headers["etag"]
-        keys = ("<Key>tagged</Key>", f"<Key>tagged</Key><ETag>{etag}</ETag>")
-        bodies = [f"<Delete><Object>{key}</Object></Delete>".encode() for key in keys]
+    answers = [await alice.request("POST", "/bucket?delete", body) for body in bodies]
 
-        answers = [await alice.request("POST", "/bucket?delete", body) for body in bodies]
-
-        assert [answer.texts("Error/Code") for answer in answers] == [["AccessDenied"], []]
-
-    run(scenario)
+    assert [answer.texts("Error/Code") for answer in answers] == [["AccessDenied"], []]

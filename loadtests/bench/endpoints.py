@@ -2,7 +2,9 @@
 
 import ipaddress
 import socket
-from dataclasses import dataclass
+import ssl
+from dataclasses import dataclass, replace
+from pathlib import Path
 from urllib.parse import urlsplit
 
 DEFAULT_PORT = 80
@@ -19,6 +21,7 @@ class Endpoint:
     Attributes:
         other_ports: The ports of the store's other nodes. Connections are spread over all
             nodes.
+        ca_file: The CA certificate to trust. The endpoint uses TLS if this is set.
     """
 
     name: str
@@ -28,11 +31,12 @@ class Endpoint:
     secret_key: str
     region: str = "us-east-1"
     other_ports: tuple[int, ...] = ()
+    ca_file: Path | None = None
 
     @property
     def url(self) -> str:
         """The endpoint's URL, without a trailing slash."""
-        return f"http://{self.authority}"
+        return f"{'https' if self.ca_file else 'http'}://{self.authority}"
 
     @property
     def authority(self) -> str:
@@ -43,6 +47,14 @@ class Endpoint:
         """Return the host and port for a connection, assigning nodes round-robin."""
         ports = (self.port, *self.other_ports)
         return self.host, ports[connection_number % len(ports)]
+
+    def node(self, number: int) -> "Endpoint":
+        """Return an endpoint that sends all connections to one node."""
+        return replace(self, port=self.address(number)[1], other_ports=())
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """Return a client's TLS settings, or None if the endpoint uses plain HTTP."""
+        return ssl.create_default_context(cafile=self.ca_file) if self.ca_file else None
 
 
 def parse_endpoint(text: str) -> Endpoint:
@@ -59,7 +71,7 @@ def parse_endpoint(text: str) -> Endpoint:
     url, access_key, secret_key = parts
     invalid_url = EndpointError(
         "invalid endpoint URL. Use the format http://HOST:PORT. The load generator does not "
-        "support TLS."
+        "support TLS for servers that it did not start."
     )
     try:
         split = urlsplit(url)

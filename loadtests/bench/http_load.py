@@ -11,6 +11,7 @@ Content-Length or chunked responses.
 
 import select
 import socket
+import ssl
 import time
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
@@ -22,10 +23,17 @@ HEAD_BYTES_MAX = 64 * 1024
 STALL_TIMEOUT_S = 30.0
 ERROR_EXCERPT_BYTES = 600
 UNAVAILABLE = 503
+TLS_RECORD_BYTES = 16 * 1024
+
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class LoadError(Exception):
     """A request failed or received an unexpected response, which invalidates the run."""
+
+
+class UnavailableError(LoadError):
+    """The server was unreachable, stalled or returned a 5xx status. Another node may succeed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +91,12 @@ class RunMeasurement:
         return sum(len(times) for times in self.latencies_s.values())
 
 
-def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -> RunMeasurement:
+def run_scripts(
+    endpoint: Endpoint,
+    scripts: Sequence[Script],
+    seconds: float,
+    timeout_s: float = STALL_TIMEOUT_S,
+) -> RunMeasurement:
     """Run each script on a separate connection until it ends or `seconds` have passed.
 
     Requests that are in flight at the deadline are completed and counted.
@@ -97,9 +110,9 @@ def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -
         for number, script in enumerate(scripts):
             connection = _Connection(endpoint, script, number)
             connections[connection.fileno] = connection
-        return _loop(poller, connections, seconds)
+        return _loop(poller, connections, seconds, timeout_s)
     except OSError as error:
-        raise LoadError(f"{endpoint.name} at {endpoint.authority}: {error}") from error
+        raise UnavailableError(f"{endpoint.name} at {endpoint.authority}: {error}") from error
     finally:
         poller.close()
         for connection in connections.values():
@@ -107,7 +120,7 @@ def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -
 
 
 def _loop(
-    poller: select.epoll, connections: dict[int, "_Connection"], seconds: float
+    poller: select.epoll, connections: dict[int, "_Connection"], seconds: float, timeout_s: float
 ) -> RunMeasurement:
     latencies: dict[str, list[float]] = {}
     clock = time.perf_counter
@@ -116,14 +129,13 @@ def _loop(
     running = 0
     for fileno, connection in connections.items():
         if connection.begin():
-            poller.register(fileno, select.EPOLLIN)
+            poller.register(fileno, select.EPOLLIN | select.EPOLLOUT)
             running += 1
     while running:
-        events = poller.poll(STALL_TIMEOUT_S)
+        events = poller.poll(timeout_s)
         if not events:
-            raise LoadError(
-                f"the server did not respond to {running} pending requests within "
-                f"{STALL_TIMEOUT_S} s"
+            raise UnavailableError(
+                f"the server did not respond to {running} pending requests within {timeout_s} s"
             )
         for fileno, event in events:
             connection = connections[fileno]
@@ -154,6 +166,9 @@ class _Connection:
         self._script = script
         self._socket = socket.create_connection(endpoint.address(number), timeout=STALL_TIMEOUT_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._tls = endpoint.tls_context()
+        if self._tls:
+            self._socket = self._tls.wrap_socket(self._socket, server_hostname=endpoint.host)
         self._socket.settimeout(0)
         self._buffer = bytearray(RECEIVE_BYTES)
         self._view = memoryview(self._buffer)
@@ -185,8 +200,6 @@ class _Connection:
             return False
         self.unit_started = time.perf_counter()
         self._send(request)
-        if self._unsent:
-            self._wait_writable()
         return True
 
     def retry(self, poller: select.epoll) -> bool:
@@ -236,12 +249,21 @@ class _Connection:
 
     def receive(self) -> bool:
         """Read from the socket. Returns True once the response is complete and valid."""
+        count = 0
         try:
-            count = self._socket.recv_into(self._buffer)
-        except BlockingIOError:
-            return False
+            count = last = self._socket.recv_into(self._buffer)
+            # A TLS read returns one record. Read only whole records, because epoll cannot see
+            # the rest of a record that has already been decrypted.
+            while self._tls and last and count + TLS_RECORD_BYTES <= RECEIVE_BYTES:
+                last = self._socket.recv_into(self._view[count:])
+                count += last
+        except _WOULD_BLOCK:
+            if count == 0:
+                return False
         if count == 0:
-            raise LoadError(f"{self._name}: the connection closed before the response was complete")
+            raise UnavailableError(
+                f"{self._name}: the connection closed before the response was complete"
+            )
         data = self._view[:count]
         if self._status == 0:
             rest = self._read_head(data)
@@ -264,22 +286,16 @@ class _Connection:
     def _flush(self) -> None:
         while self._unsent:
             try:
-                sent = self._socket.sendmsg(self._unsent)
-            except BlockingIOError:
+                if self._tls:
+                    sent = self._socket.send(self._unsent[0])
+                else:
+                    sent = self._socket.sendmsg(self._unsent)
+            except _WOULD_BLOCK:
                 return
             while self._unsent and sent >= len(self._unsent[0]):
                 sent -= len(self._unsent.pop(0))
             if sent:
                 self._unsent[0] = self._unsent[0][sent:]
-
-    def _wait_writable(self) -> None:
-        while self._unsent:
-            _, writable, _ = select.select([], [self._socket], [], STALL_TIMEOUT_S)
-            if not writable:
-                raise LoadError(
-                    f"{self._name}: the server accepted no data for {STALL_TIMEOUT_S} s"
-                )
-            self._flush()
 
     def _read_head(self, data: memoryview) -> memoryview | None:
         """Parse the response headers once they are complete, and return the remaining bytes."""
@@ -334,7 +350,8 @@ class _Connection:
         is_alternative = self._status == request.alternative_status
         if self._status != request.expected_status and not is_alternative:
             excerpt = b"".join(self._body_chunks)[:ERROR_EXCERPT_BYTES].decode(errors="replace")
-            raise LoadError(f"{self._name}: status {self._status}: {excerpt}")
+            kind = UnavailableError if self._status >= 500 else LoadError
+            raise kind(f"{self._name}: status {self._status}: {excerpt}")
         if not is_alternative and request.expected_size not in (None, self._size):
             raise LoadError(
                 f"{self._name}: received {self._size} bytes, expected {request.expected_size}"

@@ -65,6 +65,7 @@ class Store:
     kept_bucket: str | None = None
     bucket: str = field(default_factory=lambda: f"bench-{secrets.token_hex(4)}")
     _run_count: int = 0
+    _client: S3Client | None = field(default=None, init=False)
 
     @property
     def listing_bucket(self) -> str:
@@ -90,19 +91,21 @@ class Store:
         return f"/{bucket or self.bucket}/{key}"
 
     def s3(self) -> S3Client:
-        """Create a standard boto3 client with retries disabled."""
-        return boto3.client(
+        """Return a standard boto3 client with retries disabled."""
+        self._client = self._client or boto3.client(
             "s3",
             endpoint_url=self.endpoint.url,
             region_name=self.endpoint.region,
             aws_access_key_id=self.endpoint.access_key,
             aws_secret_access_key=self.endpoint.secret_key,
+            verify=str(self.endpoint.ca_file) if self.endpoint.ca_file else None,
             config=Config(
                 s3={"addressing_style": "path"},
                 retries={"total_max_attempts": 1},
                 connect_timeout=PROBE_TIMEOUT_S,
             ),
         )
+        return self._client
 
     def open(self) -> str:
         """Create the bucket and return the `Server` header of the response.

@@ -1,0 +1,1 @@
+"""Starts the stores that the benchmarks measure. Every store is a `Deployment` on loopback."""

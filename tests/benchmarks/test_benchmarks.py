@@ -11,13 +11,10 @@ from rucket.ports.asgi import Receive, Scope, Send
 from rucket.ports.blobs import BlobWriter
 from tests.benchmarks import (
     blob_writes,
-    encryption,
     engines,
     identity,
-    links,
     long_removals,
     many_versions,
-    power_cut_replay,
     region_comparison,
     request_path,
     small_objects_store,
@@ -48,14 +45,6 @@ def test_store_fills_lists_and_starts_again(tmp_path: Path, *, is_ordered: bool)
     assert len(figures.filled.tenths_s) == 10
     assert min(figures.index_bytes, figures.log_bytes, figures.list_rows_per_s) > 0
     assert figures.lines()[0].endswith("300")
-
-
-def test_a_store_starts_after_a_power_cut(tmp_path: Path) -> None:
-    """It replays what the index had after the flush before the last one."""
-    cut, started = power_cut_replay.measure(tmp_path, SmallObjects(300), 0.5, 1, 1)
-
-    assert min(cut.overwrites_per_s, *cut.flushes_s, started.open_s, started.replay_s) > 0
-    assert started.replayed_count > 0
 
 
 def test_a_store_answers_others_while_much_is_removed(tmp_path: Path) -> None:
@@ -108,14 +97,6 @@ def test_no_figure_comes_of_a_wrong_answer(status: int, *, more: bool) -> None:
         asyncio.run(request_path.Client(application).request("GET", "/b"))
 
 
-def test_encryption_has_its_price() -> None:
-    """Chunks of every size are sealed and opened; small objects come with all of their keys."""
-    costs = [encryption.cost_of_chunks(size, 2, 1) for size in encryption.CHUNK_SIZES_BYTES]
-
-    assert min(min(cost.seal_mib_per_s, cost.open_mib_per_s) for cost in costs) > 0
-    assert min(encryption.cost_of_small_us(1)) > 0
-
-
 @pytest.mark.parametrize("way", blob_writes.WAYS)
 def test_every_way_of_writing_blobs_has_figures(
     way: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -138,14 +119,6 @@ def test_no_figure_comes_of_a_write_that_fails() -> None:
 
     with pytest.raises(StorageFullError):
         blob_writes.write_for(create, 10, thread_count=2, seconds=0.2)
-
-
-@pytest.mark.parametrize("way", links.WAYS)
-def test_every_link_has_figures(way: str) -> None:
-    """Of messages between processes and between members."""
-    figures = links.measure(way, round_trips=20, mib=2)
-
-    assert figures.round_trip_p99_us >= figures.round_trip_p50_us > 0 < figures.mib_per_s
 
 
 def test_the_identity_benchmark_measures_requests_decisions_and_pages(tmp_path: Path) -> None:

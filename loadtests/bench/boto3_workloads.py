@@ -8,10 +8,10 @@ from itertools import count
 from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
-from loadtests.bench.arguments import format_size
 from loadtests.bench.distinct_bodies import distinct_body
 from loadtests.bench.http_load import LoadError, RunMeasurement
 from loadtests.bench.store import Store, check_content, object_key
+from loadtests.bench.units import format_size
 from loadtests.bench.workloads import StagedRun
 
 POOL_COUNT = 200

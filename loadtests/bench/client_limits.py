@@ -35,6 +35,17 @@ class ClientLimit:
     ratios_max: dict[str, float]
     functions: tuple[str, ...]
 
+    def describe(self) -> str:
+        """Explain the limit for the report."""
+        ratios = ", ".join(f"{ratio:.1f} over {peer}" for peer, ratio in self.ratios_max.items())
+        return (
+            f"{self.workload}: the client uses {self.client_cpu_us:,.1f} µs of CPU time per "
+            f"request, which allows at most {self.per_second_max:,.0f} requests per second. The "
+            f"target reaches {self.reached:.0%} of that rate."
+            + (f" The highest possible speedup is {ratios}." if ratios else "")
+            + f" The client spends this time in {'; '.join(self.functions)}."
+        )
+
 
 def find_client_limits(summaries: Sequence[Summary], target: str) -> list[ClientLimit]:
     """Return the workloads in which the target reaches at least half the client's maximum rate."""

@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import median
 
-MIB = 1024 * 1024
+from loadtests.bench.units import MIB
+
 DISTRIBUTION_SHARES = (*(share / 100 for share in range(1, 100)), 0.999, 1.0)
 
 
@@ -26,6 +27,7 @@ class Sample:
     client_cpu_s: float
     server_cpu_s: float | None
     server_pss_bytes: int | None
+    loopback_bytes: int = 0
 
     @property
     def per_second(self) -> float:
@@ -56,9 +58,10 @@ class Summary:
     server_pss_mib: float | None
     distribution_ms: tuple[float, ...] = ()
 
-    def percentile_ms(self, share: float) -> float:
-        """Return the latency at a quantile, which must be in `DISTRIBUTION_SHARES`."""
-        return self.distribution_ms[DISTRIBUTION_SHARES.index(share)]
+    @property
+    def spread(self) -> float:
+        """The range of the rounds' rates, as a fraction of their median."""
+        return (self.per_second_max - self.per_second_min) / self.per_second
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +96,18 @@ def percentile(values: Sequence[float], fraction: float) -> float:
     ordered = sorted(values)
     rank = max(1, -(-int(fraction * 1_000_000) * len(ordered) // 1_000_000))
     return ordered[rank - 1]
+
+
+def summarize_samples(samples: Sequence[Sample]) -> tuple[list[Summary], list[Ratio]]:
+    """Summarize each workload and store, and compare the first store with the other stores."""
+    grouped: dict[str, dict[str, list[Sample]]] = {}
+    for sample in samples:
+        grouped.setdefault(sample.workload, {}).setdefault(sample.store, []).append(sample)
+    summaries, ratios = [], []
+    for target, *peers in (stores.values() for stores in grouped.values()):
+        summaries += [summarize(each) for each in (target, *peers)]
+        ratios += [compare(target, each) for each in peers]
+    return summaries, ratios
 
 
 def summarize(samples: Sequence[Sample]) -> Summary:

@@ -5,23 +5,25 @@ Reads are compared with nginx. Writes are compared with writing and syncing plai
 Both sides handle the same bytes, and their runs alternate.
 """
 
-import tempfile
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from loadtests.bench.arguments import format_size
 from loadtests.bench.distinct_bodies import distinct_body
 from loadtests.bench.durable_writes import run_durable_writes
-from loadtests.bench.nginx import running_nginx
-from loadtests.bench.processes import LOOPBACK
+from loadtests.bench.program import log
+from loadtests.bench.results import table_of
+from loadtests.bench.runner import Rounds
+from loadtests.bench.servers.deployment import LOOPBACK
+from loadtests.bench.servers.nginx import nginx
 from loadtests.bench.store import Store, object_key
+from loadtests.bench.throughput import format_ratio
+from loadtests.bench.units import MIB, format_size
 from loadtests.bench.workloads import PutObjects
 from loadtests.bench.wrk import run_wrk
+from rucket_platform.reports.content import Cell, Table
 
-MIB = 1024 * 1024
 OBJECT_COUNT = 16
 GET_LIMITS = ((1024, 0.3), (MIB, 0.6))
 PUT_LIMITS = ((MIB, 0.6),)
@@ -60,35 +62,45 @@ class Comparison:
     run_limit: Callable[[float], float]
 
 
-def measure_limits(
-    store: Store,
-    disk: Path,
-    round_count: int,
-    seconds: float,
-    progress: Callable[[str], None],
-) -> list[LimitSummary]:
+def measure_limits(store: Store, folder: Path, rounds: Rounds) -> list[LimitSummary]:
     """Compare the target with the machine's maximum read and write rates.
 
-    `disk` is a directory on the target's disk.
+    `folder` is a directory on the target's disk.
 
     Raises:
         EndpointError: nginx or wrk is missing.
         LoadError: A server sent an unexpected response.
     """
-    with tempfile.TemporaryDirectory(prefix="rucket-limits-", dir=disk) as name:
-        directory = Path(name)
-        with _pairs(store, directory) as pairs:
-            return [_measure(pair, round_count, seconds, progress) for pair in pairs]
+    (folder / "files").mkdir()
+    with nginx(folder, folder / "files") as server:
+        port = server.endpoint.port
+        pairs = [_get_pair(store, size, wanted, port, folder) for size, wanted in GET_LIMITS]
+        pairs += [_put_pair(store, size, wanted, folder) for size, wanted in PUT_LIMITS]
+        return [_measure(pair, rounds.count, rounds.seconds) for pair in pairs]
 
 
-def _measure(
-    pair: Comparison, round_count: int, seconds: float, progress: Callable[[str], None]
-) -> LimitSummary:
+def limits_table(limits: Sequence[LimitSummary]) -> Table:
+    """Tabulate the comparisons."""
+    rows: list[dict[str, Cell]] = [
+        {
+            "workload": each.name,
+            "limit": each.limit,
+            "per s": each.target_per_second,
+            "limit per s": each.limit_per_second,
+            "ratio": format_ratio(each.ratio, each.ratio_low, each.ratio_high),
+            "goal": f"{each.wanted:.1f}" + ("" if each.is_met else ", missed"),
+        }
+        for each in limits
+    ]
+    return table_of("Compared with the machine's limits", rows)
+
+
+def _measure(pair: Comparison, round_count: int, seconds: float) -> LimitSummary:
     target_rates, limit_rates = [], []
     pair.run_target(min(1.0, seconds))
     pair.run_limit(min(1.0, seconds))
     for number in range(round_count):
-        progress(f"{pair.name} compared with {pair.limit}: round {number + 1}")
+        log(f"{pair.name} compared with {pair.limit}: round {number + 1}")
         target_rates.append(pair.run_target(seconds))
         limit_rates.append(pair.run_limit(seconds))
     ratios = [
@@ -107,17 +119,6 @@ def _measure(
     )
 
 
-@contextmanager
-def _pairs(store: Store, directory: Path) -> Iterator[list[Comparison]]:
-    root, nginx_dir, scripts = directory / "files", directory / "nginx", directory / "scripts"
-    for path in (root, nginx_dir, scripts):
-        path.mkdir()
-    with running_nginx(root, nginx_dir) as port:
-        pairs = [_get_pair(store, size, wanted, port, directory) for size, wanted in GET_LIMITS]
-        pairs += [_put_pair(store, size, wanted, directory) for size, wanted in PUT_LIMITS]
-        yield pairs
-
-
 def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path) -> Comparison:
     """Use wrk to compare presigned GETs with nginx serving the same bytes from files."""
     prefix = f"limit/{size}"
@@ -128,7 +129,7 @@ def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path
     for number in range(OBJECT_COUNT):
         (files / str(number)).write_bytes(distinct_body(object_key(prefix, number), size).data)
     signer = store.signer()
-    script = directory / "scripts" / f"{size}.lua"
+    script = directory / f"{size}.lua"
 
     def run_target(seconds: float) -> float:
         targets = [

@@ -12,7 +12,7 @@ from itertools import count
 
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.signing import Signer
-from loadtests.bench.store import CONNECTION_COUNT, Store, send_once
+from loadtests.bench.store import CONNECTION_COUNT, Store
 from loadtests.bench.workloads import StagedRun
 from rucket_platform.clients.listings import keys_of
 
@@ -20,7 +20,6 @@ LETTERS = "abcdefghijklmnopqrst"
 FOLDERS_PER_LETTER = 50
 FOLDER_COUNT = len(LETTERS) * FOLDERS_PER_LETTER
 PAGE_COUNT = 1000
-SEED_SECONDS_MAX = 300.0
 FOLDERS_PER_BATCH = 20
 
 
@@ -69,7 +68,6 @@ class ListPages:
             run=lambda seconds: run_scripts(
                 store.endpoint, [script(first) for first in range(CONNECTION_COUNT)], seconds
             ),
-            verify=lambda: None,
         )
 
     def requests(self, store: Store) -> Iterator[Request]:
@@ -106,7 +104,7 @@ def upload_listing_objects(store: Store, object_count: int) -> None:
     Does nothing if the objects have already been uploaded.
 
     Raises:
-        LoadError: A PUT failed, or a batch took longer than `SEED_SECONDS_MAX`.
+        LoadError: A PUT failed, or a batch took too long.
     """
     prefix = listed_prefix(object_count)
     marker_key = f"{prefix.rstrip('/')}.complete"
@@ -121,12 +119,7 @@ def upload_listing_objects(store: Store, object_count: int) -> None:
             requests += store.put_requests(
                 f"{prefix}{folder}", range(keys_per_folder), 1, bucket=store.listing_bucket
             )
-        scripts = [send_once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
-        measured = run_scripts(store.endpoint, scripts, SEED_SECONDS_MAX)
-        if measured.unit_count != len(requests):
-            raise LoadError(
-                f"{store.name}: uploading {len(requests)} keys took more than {SEED_SECONDS_MAX} s"
-            )
+        store.send_all(requests)
     s3.put_object(Bucket=store.listing_bucket, Key=marker_key, Body=b"")
 
 

@@ -55,7 +55,7 @@ class OtherProcesses:
         )
 
 
-def describe_machine(data_dir: Path, programs: Mapping[str, Path] | None = None) -> dict[str, str]:
+def describe_machine(data_dir: Path, programs: Mapping[str, Path]) -> dict[str, str]:
     """Describe the machine. `data_dir` identifies the file system that the stores use."""
     return {
         "cpu": _cpu_model(),
@@ -66,8 +66,7 @@ def describe_machine(data_dir: Path, programs: Mapping[str, Path] | None = None)
         "python": platform.python_version(),
         "boto3": version("boto3"),
         "rucket": f"rucket {version('rucket')}",
-        "load before": f"{os.getloadavg()[0]:.1f}",
-        **{name: _version(name, path) for name, path in (programs or {}).items()},
+        **{name: _version(name, path) for name, path in programs.items()},
     }
 
 

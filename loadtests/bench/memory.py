@@ -8,7 +8,7 @@ keep-alive connections open.
 import argparse
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from http.client import HTTPConnection
@@ -19,18 +19,19 @@ import psutil
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.http_load import LoadError
 from loadtests.bench.listing_workloads import upload_listing_objects
-from loadtests.bench.machine import commit
-from loadtests.bench.processes import ProcessTree, local_rucket
-from loadtests.bench.store import Store
+from loadtests.bench.processes import ProcessTree
+from loadtests.bench.program import GATE_FAILED, Benchmark, log
+from loadtests.bench.results import Result, table_of
+from loadtests.bench.servers.rucket import Rucket
+from loadtests.bench.units import MIB
+from rucket_platform.command_line import ExitCode
+from rucket_platform.reports.content import Table, Verdict
 
-MIB = 1024 * 1024
 IDLE_CPU_SHARE = 0.05
 IDLE_POLL_S = 2.0
 IDLE_TIMEOUT_S = 300.0
 OPEN_TIMEOUT_S = 30.0
 PSS_MIB_MAX = 400.0
-FAILED = 1
-LIMIT_EXCEEDED = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,33 +50,21 @@ class Memory:
         """The memory used by each idle connection, in bytes."""
         return (self.with_connections - self.filled) / self.connection_count
 
-    def lines(self) -> list[str]:
-        """Format the results as human-readable lines."""
-        with_connections = self.with_connections / MIB
-        return [
-            f"{'empty':<28}{self.empty / MIB:8.1f} MiB",
-            f"{f'{self.object_count:,} objects, idle':<28}{self.filled / MIB:8.1f} MiB",
-            f"{f'{self.connection_count:,} idle connections':<28}{with_connections:8.1f} MiB",
-            f"{'per connection':<28}{self.per_connection / 1024:8.1f} KiB",
-            f"{'after closing connections':<28}{self.after_connections / MIB:8.1f} MiB",
-        ]
+    def table(self) -> Table:
+        """Tabulate the stages."""
+        stages = {
+            "empty, MiB": self.empty / MIB,
+            f"{self.object_count:,} objects, idle, MiB": self.filled / MIB,
+            f"{self.connection_count:,} idle connections, MiB": self.with_connections / MIB,
+            "per connection, KiB": self.per_connection / 1024,
+            "after closing connections, MiB": self.after_connections / MIB,
+        }
+        return table_of("Memory", ({"stage": name, "PSS": size} for name, size in stages.items()))
 
 
-def measure_memory(
-    endpoint: Endpoint,
-    pid: int,
-    object_count: int,
-    connection_count: int,
-    log: Callable[[str], None],
-) -> Memory:
-    """Measure memory usage at startup, after uploading objects, and with idle connections open.
-
-    Raises:
-        EndpointError, LoadError: The store is unreachable or sends an unexpected response.
-    """
-    processes = ProcessTree(pid)
-    store = Store(endpoint)
-    store.open()
+def measure_memory(server: Rucket, object_count: int, connection_count: int) -> Memory:
+    """Measure memory usage at startup, after uploading objects, and with idle connections open."""
+    processes, store, endpoint = server.processes, server.store, server.endpoint
     wait_idle(processes)
     empty = processes.pss_bytes()
     log(f"uploading {object_count:,} objects")
@@ -128,34 +117,27 @@ def _open_connection(endpoint: Endpoint, stack: ExitStack) -> None:
         raise LoadError(f"{endpoint.name}: the health check returned status {response.status}")
 
 
-def main(arguments: Sequence[str]) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Print the measurements. Returns 3 if the memory usage exceeds the limit."""
-    parser = argparse.ArgumentParser(prog="python -m loadtests.bench.memory", description=__doc__)
-    parser.add_argument(
-        "--objects", type=int, default=1_000_000, help="number of objects, a multiple of 1000"
-    )
-    parser.add_argument("--connections", type=int, default=1000)
-    parser.add_argument("--data-dir", type=Path, help="data directory of the server")
-    parser.add_argument("--max-mib", type=float, default=PSS_MIB_MAX)
-    options = parser.parse_args(arguments)
+    parser = Benchmark("loadtests.bench.memory", __doc__)
+    parser.add_count("--objects", 1_000_000, "number of objects, a multiple of 1000")
+    parser.add_count("--connections", 1000, "number of idle connections")
+    parser.add_argument("--max-mib", type=float, default=PSS_MIB_MAX, help="limit with all objects")
+    return parser.run(_measure, arguments, error_code=ExitCode.FAILED)
+
+
+def _measure(options: argparse.Namespace, folder: Path) -> Result:
     soft_limit, hard_limit = psutil.Process().rlimit(psutil.RLIMIT_NOFILE)
     if soft_limit < options.connections + 100:
         psutil.Process().rlimit(psutil.RLIMIT_NOFILE, (hard_limit, hard_limit))
-    try:
-        with local_rucket(options.data_dir) as (endpoint, pid):
-            memory = measure_memory(
-                endpoint,
-                pid,
-                options.objects,
-                options.connections,
-                lambda text: print(text, file=sys.stderr),  # noqa: T201 -- a command's progress
-            )
-    except (EndpointError, LoadError) as error:
-        print(error, file=sys.stderr)  # noqa: T201
-        return FAILED
-    print("\n".join([f"commit {commit()}", *memory.lines()]))  # noqa: T201
-    return LIMIT_EXCEEDED if memory.filled > options.max_mib * MIB else 0
+    with Rucket(folder) as server:
+        memory = measure_memory(server, options.objects, options.connections)
+    passed = memory.filled <= options.max_mib * MIB
+    verdict = Verdict(
+        passed, f"The limit of {options.max_mib:g} MiB is {'met' if passed else 'exceeded'}."
+    )
+    return Result("Memory", [memory.table()], verdict, exit_code=0 if passed else GATE_FAILED)
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

@@ -15,9 +15,10 @@ from loadtests.bench.http_load import LoadError
 from loadtests.bench.machine import DIRTY, OtherProcesses, commit, describe_machine
 from loadtests.bench.rendering import print_result, write_report
 from loadtests.bench.results import Result, Run
+from loadtests.bench.units import MIB
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 
-MIB = 1024 * 1024
+GATE_FAILED = 3
 PROGRAMS = {
     "minio": "MinIO executable to compare with",
     "mc": "MinIO's client, which sets up site replication",
@@ -97,7 +98,7 @@ class Benchmark(argparse.ArgumentParser):
             directory.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="rucket-bench-", dir=options.data_dir) as name:
             with OtherProcesses() as others:
-                result = measure(options, Path(name))
+                result = measure(options, Path(name).resolve())
             machine = describe_machine(Path(name), programs)
         if commit() != measured_commit:
             measured_commit = measured_commit.removesuffix(DIRTY) + DIRTY

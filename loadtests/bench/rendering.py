@@ -47,7 +47,8 @@ def markdown_table(table: Table) -> str:
 
 def write_report(result: Result, run: Run, directory: Path, name: str) -> None:
     """Write `index.html`, `NAME.md` and `NAME.json` into `directory`."""
-    facts = (*run.machine.items(), ("cores used by other programs", run.other_cores))
+    facts: tuple[tuple[str, Cell], ...] = tuple(run.machine.items())
+    facts += (("cores used by other programs", run.other_cores),)
     paragraphs = [
         f"# {result.title}",
         f"`{run.command}`",
@@ -62,13 +63,12 @@ def write_report(result: Result, run: Run, directory: Path, name: str) -> None:
             paragraphs += [f"## {block.title}", markdown_table(block)]
     about = Facts((("command", run.command), ("commit", run.commit), ("date", run.date), *facts))
     page = Report(result.title, result.verdict, about, (Section("Results", tuple(result.blocks)),))
-    tables = [block for block in result.blocks if isinstance(block, Table)]
     document = {
         "format_version": FORMAT_VERSION,
         **asdict(run),
         **result.data,
-        "tables": tables,
-        "published": tables if result.published is None else result.published,
+        "tables": result.tables,
+        "published": result.published or result.tables,
     }
     directory.mkdir(parents=True, exist_ok=True)
     (directory / "index.html").write_text(html(page), encoding="utf-8")

@@ -6,10 +6,8 @@ machine.
 """
 
 import argparse
-import json
 import shutil
 import sys
-import tempfile
 import time
 from bisect import bisect
 from collections import Counter
@@ -17,13 +15,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from rich.console import Console
-
-from loadtests.bench.cluster.nodes import FOLLOWER, LEADER, BenchCluster
 from loadtests.bench.endpoints import Endpoint, EndpointError
-from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
-from loadtests.bench.regions.minio import minio_server
+from loadtests.bench.http_load import Request, Script, run_scripts
+from loadtests.bench.program import Benchmark
 from loadtests.bench.request_limits import Limits, find_violations, read_limits, write_limits
+from loadtests.bench.results import Result, table_of
+from loadtests.bench.servers.minio import Minio
+from loadtests.bench.servers.rucket import FOLLOWER, LEADER, Rucket, Settings
 from loadtests.bench.store import Store, body_of
 from loadtests.bench.system_calls import (
     SENDING,
@@ -33,18 +31,17 @@ from loadtests.bench.system_calls import (
     SystemCall,
     read_calls,
 )
-from loadtests.bench.tables import print_table
-from rucket_platform.command_line import ExitCode, positive_int, run_command
+from rucket_platform.command_line import ExitCode
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of
-from rucket_platform.reports.content import Table
-from rucket_platform.targets.local_cluster import NodeLocation, local_cluster
+from rucket_platform.reports.content import Verdict
 
 KIB = 1024
 SIZES_BYTES = {"1 KiB": KIB, "64 KiB": 64 * KIB, "1 MiB": KIB * KIB}
 METHODS = ("PUT", "GET")
 NODE_COUNT = 3
 DRIVE_COUNT = 4
+SETTINGS: Settings = {"server": {"workers": 1}}
 WARM_UP_COUNT = 5
 SETTLING_S = 1.0  # Time until nodes can serve reads without contacting the leader.
 SECONDS_MAX = 600.0
@@ -69,88 +66,58 @@ class RequestStart:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Print the counts. With `--limits`, check whether any request has become more expensive."""
-    return run_command(_parser(), arguments)
+    parser = Benchmark("loadtests.bench.request_budget", __doc__, ["minio"])
+    add = parser.add_argument
+    parser.add_count("--requests", 20, "number of requests for each operation and object size")
+    add("--limits", "--most", type=Path, metavar="FILE", help="fail if this budget is exceeded")
+    add("--tolerance", type=float, default=0.25, help="allowed excess, as a fraction (%(default)s)")
+    parser.add_path("--write", "FILE", "save the measurements as a new budget")
+    return parser.run(_measure, arguments)
 
 
-def _run(options: argparse.Namespace) -> int:
-    console = Console(width=None if sys.stdout.isatty() else 160)
-    try:
-        budget = measure(options.requests, options.data_dir)
-        if options.minio is not None:
-            peer = measure_minio(options.minio, options.requests, options.data_dir)
-            budget = {
-                kind: {**rucket_costs, PEER: peer[kind][ALL]}
-                for kind, rucket_costs in budget.items()
-            }
-    except (EndpointError, LoadError) as error:
-        Console(stderr=True).print(error, markup=False, highlight=False)
-        return ExitCode.UNJUDGED
-    for kind, processes in budget.items():
-        print_table(_table(kind, processes), console)
-    if options.report is not None:
-        options.report.mkdir(parents=True, exist_ok=True)
-        (options.report / "budget.json").write_text(json.dumps(budget, indent=2) + "\n")
+def _measure(options: argparse.Namespace, folder: Path) -> Result:
+    if shutil.which("strace") is None:
+        raise EndpointError("strace isn't installed. Install it to count system calls.")
+    budget = _measure_rucket(options.requests, folder)
+    if options.minio is not None:
+        for kind, costs in _measure_minio(options.minio, options.requests, folder).items():
+            budget[kind][PEER] = costs[ALL]
+    tables = [
+        table_of(kind, ({"process": name, **costs} for name, costs in processes.items()))
+        for kind, processes in budget.items()
+    ]
+    result = Result("Cost per request", tables, data=budget)
     if options.write is not None:
         write_limits(options.write, totals(budget))
     if options.limits is None:
-        return ExitCode.PASSED
+        return result
     violations = find_violations(totals(budget), read_limits(options.limits), options.tolerance)
-    for line in violations or ["No request exceeds its budget."]:
-        console.print(line, markup=False, highlight=False)
-    return ExitCode.FAILED if violations else ExitCode.PASSED
+    verdict = Verdict(not violations, "\n".join(violations) or "No request exceeds its budget.")
+    return replace(result, verdict=verdict, exit_code=ExitCode.FAILED if violations else 0)
 
 
-def _table(kind: str, processes: Mapping[str, Mapping[str, int]]) -> Table:
-    rows: list[tuple[str | float, ...]] = [
-        (name, *(costs[column] for column in COLUMNS)) for name, costs in processes.items()
-    ]
-    return Table(kind, ("", *map(str, COLUMNS)), tuple(rows))
+def _measure_rucket(request_count: int, folder: Path) -> Budget:
+    outputs = [folder / f"calls-{number + 1}" for number in range(NODE_COUNT)]
+    prefixes = [_strace_prefix(output) for output in outputs]
+    with Rucket(folder, NODE_COUNT, settings=SETTINGS, prefixes=prefixes) as cluster:
+        queried, leader = cluster.find(FOLLOWER), cluster.find(LEADER)
+        endpoint = cluster.endpoint.node(queried)
+        starts = _send_requests(endpoint, request_count)
+        threads: dict[int, str] = {}
+        third = next(iter(set(range(NODE_COUNT)) - {queried, leader}))
+        for node, number in (("asked", queried), ("leader", leader), ("third", third)):
+            for role in (Role.GATEWAY, Role.NODE):
+                for process in processes_of(cluster.servers[number].pid, role):
+                    threads |= dict.fromkeys(_threads(process.pid), f"{node}: {role}")
+    return count(_calls_in(outputs), starts, threads, endpoint.port)
 
 
-def measure(request_count: int, data_dir: Path | None) -> Budget:
-    """Start a cluster and measure the cost of each request type.
-
-    Raises:
-        EndpointError: strace is not installed.
-        LoadError: A request failed.
-    """
-    if shutil.which("strace") is None:
-        raise EndpointError("strace isn't installed. Install it to count system calls.")
-    with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
-        outputs = [Path(name) / f"calls-{number + 1}" for number in range(NODE_COUNT)]
-        locations = [
-            NodeLocation(output.with_suffix(".node"), _strace_prefix(output)) for output in outputs
-        ]
-        with local_cluster(locations, {"server": {"workers": 1}}) as cluster:
-            members = BenchCluster(cluster)
-            queried, leader = members.find(FOLLOWER), members.find(LEADER)
-            ports = [server.plan.settings.port for server in cluster.servers]
-            endpoint = replace(members.endpoint(), port=ports[queried], other_ports=())
-            starts = _send_requests(endpoint, request_count)
-            threads: dict[int, str] = {}
-            third = next(iter(set(range(NODE_COUNT)) - {queried, leader}))
-            for node, number in (("asked", queried), ("leader", leader), ("third", third)):
-                for role in (Role.GATEWAY, Role.NODE):
-                    for process in processes_of(members.targets[number].pids[0], role):
-                        threads |= dict.fromkeys(_threads(process.pid), f"{node}: {role}")
-        return count(_calls_in(outputs), starts, threads, endpoint.port)
-
-
-def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> Budget:
-    """Measure the cost of each request type on a MinIO server that uses directories as drives.
-
-    Raises:
-        EndpointError: MinIO could not be started.
-        LoadError: A request failed.
-    """
-    with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
-        output = Path(name) / "calls"
-        with minio_server(
-            Path(name) / "minio", program, DRIVE_COUNT, _strace_prefix(output)
-        ) as server:
-            starts = _send_requests(server.endpoint, request_count)
-            threads = dict.fromkeys(_threads(server.pid), PEER)
-        return count(_calls_in([output]), starts, threads, server.endpoint.port)
+def _measure_minio(program: Path, request_count: int, folder: Path) -> Budget:
+    prefix = _strace_prefix(folder / "calls")
+    with Minio(folder, program=program, drive_count=DRIVE_COUNT, prefix=prefix) as minio:
+        starts = _send_requests(minio.endpoint, request_count)
+        threads = dict.fromkeys(_threads(minio.servers[0].pid), PEER)
+    return count(_calls_in([folder / "calls"]), starts, threads, minio.endpoint.port)
 
 
 def _send_requests(endpoint: Endpoint, request_count: int) -> list[RequestStart]:
@@ -252,48 +219,6 @@ def _costs(call: SystemCall, port: int) -> dict[str, int]:
     }
     destination = call.destination(port)
     return found if destination is None else found | {destination: 1}
-
-
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
-        prog="python -m loadtests.bench.request_budget", description=__doc__
-    )
-    parser.set_defaults(run=_run)
-    parser.add_argument(
-        "--requests",
-        type=positive_int,
-        default=20,
-        help="number of requests to send for each operation and object size (%(default)s)",
-    )
-    parser.add_argument(
-        "--limits",
-        "--most",
-        type=Path,
-        metavar="FILE",
-        help="budget file. The benchmark fails if a measurement exceeds its limit in this file",
-    )
-    parser.add_argument(
-        "--minio",
-        type=Path,
-        metavar="FILE",
-        help="MinIO executable to compare system call counts with",
-    )
-    parser.add_argument(
-        "--report", type=Path, metavar="DIR", help="directory in which to write budget.json"
-    )
-    parser.add_argument(
-        "--write", type=Path, metavar="FILE", help="save the measurements to FILE as a new budget"
-    )
-    parser.add_argument(
-        "--tolerance",
-        type=float,
-        default=0.25,
-        help="allowed increase over the limits in the budget file, as a fraction (%(default)s)",
-    )
-    parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory in which the nodes store their data"
-    )
-    return parser
 
 
 if __name__ == "__main__":

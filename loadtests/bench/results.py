@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from rucket_platform.reports.content import Block, Cell, Table, Verdict
+from rucket_platform.reports.content import Block, Cell, Series, SeriesStyle, Table, Verdict
 
 NO_TARGET = Verdict(None, "These figures are for information. No target is defined for them.")
 
@@ -26,6 +26,11 @@ class Result:
     data: Mapping[str, object] = field(default_factory=dict)
     exit_code: int = 0
 
+    @property
+    def tables(self) -> list[Table]:
+        """The tables among the blocks."""
+        return [block for block in self.blocks if isinstance(block, Table)]
+
 
 @dataclass(frozen=True, slots=True)
 class Run:
@@ -42,6 +47,33 @@ class Run:
     commit: str
     machine: Mapping[str, str]
     other_cores: float
+
+
+def combine(title: str, parts: Sequence[Result]) -> Result:
+    """Join the results of a benchmark's parts. The whole passes if every judged part passes."""
+    judged = [part.verdict for part in parts if part.verdict.passed is not None]
+    verdict = Verdict(all(v.passed for v in judged), " ".join(v.sentence for v in judged))
+    return Result(
+        title,
+        [block for part in parts for block in part.blocks],
+        verdict if judged else NO_TARGET,
+        [table for part in parts for table in part.published or part.tables],
+        {name: value for part in parts for name, value in part.data.items()},
+        max(part.exit_code for part in parts),
+    )
+
+
+def series_of(
+    name: str, points: Iterable[tuple[float, float]], style: SeriesStyle = SeriesStyle.LINE
+) -> Series:
+    """Build a chart's series from (x, y) pairs."""
+    listed = list(points)
+    return Series(name, tuple(x for x, _ in listed), tuple(y for _, y in listed), style)
+
+
+def first_columns(table: Table, count: int) -> Table:
+    """Return a table without the columns that only the full report needs."""
+    return Table(table.title, table.columns[:count], tuple(row[:count] for row in table.rows))
 
 
 def table_of(title: str, rows: Iterable[Mapping[str, Cell]], failed: Iterable[bool] = ()) -> Table:

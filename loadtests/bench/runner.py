@@ -1,99 +1,118 @@
-"""Runs the workloads against all stores, rotating the order of the stores in each round."""
+"""Runs workloads against several stores, rotating the order of the stores in each round."""
 
+import argparse
 import gc
+import re
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from typing import Protocol, Self
 
-from loadtests.bench.arguments import Options
-from loadtests.bench.boto3_workloads import Boto3Requests
+import psutil
+
+from loadtests.bench.endpoints import EndpointError
 from loadtests.bench.figures import Sample
-from loadtests.bench.listing_workloads import ListPages, Page
 from loadtests.bench.processes import ProcessTree
+from loadtests.bench.program import log
 from loadtests.bench.store import Store
-from loadtests.bench.workloads import (
-    MIB,
-    ChunkedPuts,
-    DeleteObjects,
-    GetObjects,
-    Mixed,
-    MultipartUploads,
-    PutObjects,
-    Workload,
-)
+from loadtests.bench.units import number_between
+from loadtests.bench.workloads import Workload
 
-LARGE_SIZE_BYTES = 64 * MIB
-WARP_BATCH_COUNT = 100
-BOTO3_METHODS = ("PUT", "GET", "HEAD", "DELETE")
+ROUNDS_MAX = 50
+SECONDS_MAX = 120.0
+
+
+class StoreUnderTest(Protocol):
+    """A `Deployment`, or a store that the benchmark did not start."""
+
+    @property
+    def store(self) -> Store:
+        """The bucket to use."""
+
+    @property
+    def processes(self) -> ProcessTree | None:
+        """The processes whose CPU time is measured, if they are known."""
 
 
 @dataclass(frozen=True, slots=True)
-class StoreUnderTest:
-    """A store under test and, if known, the processes whose CPU time is measured."""
+class Rounds:
+    """How often and for how long each store runs each workload."""
 
-    store: Store
-    processes: ProcessTree | None
+    count: int
+    seconds: float
+    warm_up_s: float
+    warms_up_once: bool = False
+
+    def add_arguments(self, parser: argparse.ArgumentParser) -> None:
+        """Add the flags that override these defaults."""
+        duration = number_between(float, 0.001, SECONDS_MAX)
+        for flag, kind, text, default in (
+            ("--rounds", number_between(int, 1, ROUNDS_MAX), "number of rounds", self.count),
+            ("--seconds", duration, "duration of each run", self.seconds),
+            ("--warm-up", duration, "seconds of warm-up before each run", self.warm_up_s),
+        ):
+            parser.add_argument(flag, type=kind, metavar="N", help=f"{text} (default: {default:g})")
+        parser.add_argument(
+            "--warm-up-once", action="store_true", help="warm up only in the first round"
+        )
+
+    def overridden(self, options: argparse.Namespace) -> Self:
+        """Apply the flags of `add_arguments`."""
+        return type(self)(
+            options.rounds or self.count,
+            options.seconds or self.seconds,
+            options.warm_up or self.warm_up_s,
+            options.warm_up_once,
+        )
 
 
-def workloads(options: Options) -> list[Workload]:
-    """Return the workloads selected by the options, in report order."""
-    found: list[Workload] = [
-        Boto3Requests(method, size) for size in options.sizes_bytes for method in BOTO3_METHODS
-    ]
-    found += [PutObjects(size) for size in options.sizes_bytes]
-    found += [GetObjects(size) for size in options.sizes_bytes]
-    found += [
-        GetObjects(1024, "HEAD"),
-        DeleteObjects(options.deleted_count),
-        ChunkedPuts(MIB),
-        DeleteObjects(2_000 if options.quick else 10_000, batch_count=WARP_BATCH_COUNT),
-        Mixed(),
-        GetObjects(LARGE_SIZE_BYTES),
-        MultipartUploads(),
-    ]
-    found += [ListPages(count, page) for count in options.listed_counts for page in Page]
-    only = options.only
-    return [workload for workload in found if only is None or only.search(workload.name)]
+def select(
+    workloads: Sequence[Workload], pattern: re.Pattern[str] | None, flag: str
+) -> list[Workload]:
+    """Return the workloads whose names match the pattern that was given with `flag`.
+
+    Raises:
+        EndpointError: No workload matches.
+    """
+    chosen = [each for each in workloads if pattern is None or pattern.search(each.name)]
+    if not chosen:
+        raise EndpointError(f"{flag} matches no workload. Try a name like '{workloads[0].name}'.")
+    return chosen
 
 
-def measure(
-    targets: Sequence[StoreUnderTest],
-    chosen: Sequence[Workload],
-    options: Options,
-    progress: Callable[[str], None],
+def run_rounds(
+    targets: Sequence[StoreUnderTest], workloads: Sequence[Workload], rounds: Rounds
 ) -> list[Sample]:
-    """Run all workloads, and return the samples ordered by workload, round and store.
+    """Run all workloads, and return the samples in the order in which they were taken.
 
     Raises:
         LoadError: A request failed or returned wrong data. This invalidates all results.
     """
     samples = []
-    for workload in chosen:
+    for workload in workloads:
+        log(workload.name)
         for target in targets:
-            progress(f"{workload.name}: preparing {target.store.name}")
             workload.prepare(target.store)
-        for round_index in range(options.round_count):
+        for round_index in range(rounds.count):
             rotation = round_index % len(targets)
             for target in [*targets[rotation:], *targets[:rotation]]:
-                name = target.store.name
-                progress(f"{workload.name}: round {round_index + 1}, {name}")
-                samples.append(_sample(target, workload, round_index, options))
+                if rounds.warm_up_s and not (round_index and rounds.warms_up_once):
+                    workload.stage(target.store).run(rounds.warm_up_s)
+                samples.append(_sample(target, workload, round_index, rounds.seconds))
     return samples
 
 
-def _sample(
-    target: StoreUnderTest, workload: Workload, round_index: int, options: Options
-) -> Sample:
+def _sample(target: StoreUnderTest, workload: Workload, round_index: int, seconds: float) -> Sample:
     store, processes = target.store, target.processes
-    workload.stage(store).run(options.warm_up_s)
     staged = workload.stage(store)
-    server_before = processes.cpu_s() if processes else 0.0
-    client_before = time.process_time()
     with _gc_disabled():
-        measured = staged.run(options.seconds)
-    client_cpu_s = time.process_time() - client_before
-    server_cpu_s = processes.cpu_s() - server_before if processes else None
+        server_before = processes.cpu_s() if processes else 0.0
+        loopback_before, client_before = _loopback_bytes(), time.process_time()
+        measured = staged.run(seconds)
+        client_cpu_s = time.process_time() - client_before
+        loopback_bytes = _loopback_bytes() - loopback_before
+        server_cpu_s = processes.cpu_s() - server_before if processes else None
     pss_bytes = processes.pss_bytes() if processes else None
     staged.verify()
     return Sample(
@@ -106,13 +125,17 @@ def _sample(
         client_cpu_s=client_cpu_s,
         server_cpu_s=server_cpu_s,
         server_pss_bytes=pss_bytes,
+        loopback_bytes=loopback_bytes,
     )
+
+
+def _loopback_bytes() -> int:
+    return psutil.net_io_counters(pernic=True)["lo"].bytes_sent
 
 
 @contextmanager
 def _gc_disabled() -> Iterator[None]:
     """Prevent Python's garbage collection pauses from inflating the measured latencies."""
-    gc.collect()
     gc.disable()
     try:
         yield

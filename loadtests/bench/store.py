@@ -193,13 +193,17 @@ class Store:
         Raises:
             LoadError: A PUT failed, or the upload took too long.
         """
-        requests = self.put_requests(prefix, range(count), size)
+        self.send_all(self.put_requests(prefix, range(count), size))
+
+    def send_all(self, requests: Sequence[Request]) -> float:
+        """Send each request once, over 16 connections, and return the elapsed seconds."""
         scripts = [send_once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
         measured = run_scripts(self.endpoint, scripts, SEED_SECONDS_MAX)
-        if measured.unit_count != count:
+        if measured.unit_count != len(requests):
             raise LoadError(
-                f"{self.name}: uploading {count} test objects took more than {SEED_SECONDS_MAX} s"
+                f"{self.name}: uploading {len(requests)} objects took over {SEED_SECONDS_MAX} s"
             )
+        return measured.elapsed_s
 
     def read_back(self, prefix: str, indexes: Sequence[int], size: int) -> None:
         """Download a sample of the objects and verify their contents.

@@ -16,14 +16,13 @@ from typing import Protocol
 
 from typing_extensions import override
 
-from loadtests.bench.arguments import format_size
 from loadtests.bench.distinct_bodies import distinct_body
 from loadtests.bench.http_load import LoadError, Request, RunMeasurement, Script, run_scripts
 from loadtests.bench.signing import Signer
 from loadtests.bench.store import CONNECTION_COUNT, Store, body_of, check_content, object_key
+from loadtests.bench.units import MIB, format_size
 from rucket_platform.clients.listings import keys_of
 
-MIB = 1024 * 1024
 VERIFY_EVERY = 64
 OVERLOAD_RETRIES_MAX = 20
 """Maximum number of retries of a PUT. An overloaded store may reject PUTs with status 503, and S3
@@ -48,7 +47,7 @@ class StagedRun:
     """A prepared run. `run` takes the measurement, and `verify` checks the resulting objects."""
 
     run: Callable[[float], RunMeasurement]
-    verify: Callable[[], None]
+    verify: Callable[[], None] = lambda: None
 
 
 class Workload(Protocol):
@@ -140,6 +139,7 @@ class GetObjects:
     size_bytes: int
     method: str = "GET"
     connection_count: int = CONNECTION_COUNT
+    large_pool_bytes: int = GET_LARGE_POOL_BYTES
 
     @property
     def name(self) -> str:
@@ -174,7 +174,6 @@ class GetObjects:
             run=lambda seconds: run_scripts(
                 store.endpoint, _scripts_per_connection(script, self.connection_count), seconds
             ),
-            verify=_skip_verification,
         )
 
     @property
@@ -182,7 +181,7 @@ class GetObjects:
         # An odd pool size makes every connection visit every object, including the verified
         # objects.
         if self.size_bytes > VERIFIED_IN_RUN_BYTES_MAX:
-            return max(1, GET_LARGE_POOL_BYTES // self.size_bytes - 1)
+            return max(1, self.large_pool_bytes // self.size_bytes - 1)
         return _pool_count(self.size_bytes, GET_POOL_BYTES, GET_POOL_COUNT_MAX) - 1
 
     @property
@@ -331,7 +330,6 @@ class Mixed:
             run=lambda seconds: run_scripts(
                 store.endpoint, _scripts_per_connection(script), seconds
             ),
-            verify=_skip_verification,
         )
 
     @property
@@ -412,7 +410,3 @@ def _scripts_per_connection(
     script: Callable[[int], Script], connection_count: int = CONNECTION_COUNT
 ) -> list[Script]:
     return [script(first) for first in range(connection_count)]
-
-
-def _skip_verification() -> None:
-    """Skip verification, because the responses were checked during the run."""

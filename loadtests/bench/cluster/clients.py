@@ -5,17 +5,13 @@ The clients record the total duration of each request, including its retries.
 
 import threading
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from http.client import HTTPConnection, HTTPException
-from itertools import count
 from typing import Self
 
+from loadtests.bench import http_load
 from loadtests.bench.http_load import LoadError
-from loadtests.bench.signing import EMPTY_SHA256, Signer
-from loadtests.bench.store import Body, Store, bodies
+from loadtests.bench.store import Store, bodies
 
 TIMEOUT_S = 5.0
 WAIT_S_MAX = 30.0
@@ -112,19 +108,13 @@ class ClusterUsers:
         user = self._users[number]
         user.node = number
         try:
-            for iteration in count():
-                if self._is_stopping.is_set():
-                    return
-                user.write_and_read(iteration)
-                time.sleep(THINK_TIME_S)
+            user.run(self._is_stopping)
         except Exception as error:  # noqa: BLE001 -- `await_each` re-raises it
             self._errors.append(error)
-        finally:
-            user.close()
 
 
 class _User:
-    """A client that keeps a connection to each node that it has used.
+    """A client that alternately uploads a new object and reads it back.
 
     Attributes:
         node: The node that currently receives requests. Advances after a failure.
@@ -134,82 +124,48 @@ class _User:
     def __init__(self, users: ClusterUsers, store: Store, prefix: str) -> None:
         self.node = 0
         self.last_success_s: dict[str, float] = {}
-        self._users = users
-        self._store = store
-        self._prefix = prefix
-        self._connections: dict[tuple[str, int], HTTPConnection] = {}
+        self._users, self._store, self._prefix = users, store, prefix
+        self._number, self._method = 0, WRITE
+        self._started_s, self._failure_count = 0.0, 0
 
-    def close(self) -> None:
-        """Close the client's connections."""
-        for connection in self._connections.values():
-            connection.close()
+    def run(self, stopping: threading.Event) -> None:
+        """Send requests until `stopping` is set and no retry is pending."""
+        self._started_s = time.monotonic()
+        while self._failure_count or not stopping.is_set():
+            node, script = self._store.endpoint.node(self.node), self._script(self.node, stopping)
+            try:
+                http_load.run_scripts(node, [script], float("inf"), TIMEOUT_S)
+            except http_load.UnavailableError:
+                self.node += 1
+                if time.monotonic() - self._started_s > WAIT_S_MAX:
+                    self._finish(is_done=False)
+                else:
+                    time.sleep(min(INITIAL_BACKOFF_S * 2**self._failure_count, BACKOFF_MAX_S))
+                    self._failure_count += 1
 
-    def write_and_read(self, iteration: int) -> None:
-        """Upload a new object and read it back.
+    def _script(self, node: int, stopping: threading.Event) -> http_load.Script:
+        while self.node == node and (self._failure_count or not stopping.is_set()):
+            size = SIZES_BYTES[self._number % len(SIZES_BYTES)]
+            signer, body = self._store.signer(), bodies(size)[0]
+            path = self._store.path(f"{self._prefix}/{self._number}")
+            if self._method == WRITE:
+                head = signer.head(WRITE, path, body_sha256=body.sha256, body_size=size)
+                yield http_load.Request(WRITE, head, body.data)
+            else:
+                response = yield http_load.Request(READ, signer.head(READ, path), keep_body=True)
+                if response.body != body.data:
+                    raise LoadError(f"the content of {path} differs from the uploaded data")
+            self.last_success_s[self._method] = self._started_s
+            self._finish(is_done=True)
 
-        Raises:
-            LoadError: The downloaded bytes differ from the uploaded bytes.
-        """
-        body = bodies(SIZES_BYTES[iteration % len(SIZES_BYTES)])[0]
-        path = self._store.path(f"{self._prefix}/{iteration}")
-        if not self._request(lambda: self._send_request(WRITE, path, body), WRITE):
-            return
-        found: list[bytes] = []
-        if self._request(lambda: found.append(self._send_request(READ, path)), READ) and (
-            found[-1] != body.data
-        ):
-            raise LoadError(f"the content of {path} differs from the uploaded data")
-
-    def _request(self, send: Callable[[], object], method: str) -> bool:
-        started_s = time.monotonic()
-        pause_s = INITIAL_BACKOFF_S
-        for failure_count in count():
-            is_done = False
-            with suppress(OSError, HTTPException, _Unavailable):
-                send()
-                is_done = True
-            now_s = time.monotonic()
-            if is_done or now_s - started_s > WAIT_S_MAX:
-                self._users.requests.append(
-                    Request(method, started_s, now_s, failure_count, is_done)
-                )
-                if is_done:
-                    self.last_success_s[method] = started_s
-                return is_done
-            self.node += 1
-            time.sleep(pause_s)
-            pause_s = min(2 * pause_s, BACKOFF_MAX_S)
-        raise AssertionError("unreachable code: the retry loop ended without returning")
-
-    def _send_request(self, method: str, path: str, body: Body | None = None) -> bytes:
-        """Send a single request.
-
-        Raises:
-            LoadError: The response status is neither 200 nor a retryable server error.
-        """
-        endpoint = self._store.endpoint
-        address = endpoint.address(self.node)
-        connection = self._connections.get(address)
-        if connection is None:
-            connection = HTTPConnection(*address, timeout=TIMEOUT_S)
-            self._connections[address] = connection
-        signer = Signer(endpoint, datetime.now(UTC))
-        target, headers = signer.signed(
-            method, path, body_sha256=body.sha256 if body else EMPTY_SHA256
+    def _finish(self, *, is_done: bool) -> None:
+        """Record the current request, and choose the next one."""
+        self._users.requests.append(
+            Request(self._method, self._started_s, time.monotonic(), self._failure_count, is_done)
         )
-        try:
-            connection.request(method, target, body.data if body else None, headers)
-            response = connection.getresponse()
-            content = response.read()
-        except (OSError, HTTPException):
-            connection.close()
-            raise
-        if response.status >= 500:
-            raise _Unavailable
-        if response.status != 200:
-            raise LoadError(f"{method} {path}: status {response.status}: {content[:300]!r}")
-        return content
-
-
-class _Unavailable(Exception):
-    """The node responded with a 5xx status."""
+        if is_done and self._method == WRITE:
+            self._method = READ
+        else:
+            self._number, self._method = self._number + 1, WRITE
+            time.sleep(THINK_TIME_S)
+        self._started_s, self._failure_count = time.monotonic(), 0

@@ -2,16 +2,16 @@
 
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
 from loadtests.bench.cluster.figures import NodeLossResult, RecoveryAction, p99_by_second, p99_ms
-from loadtests.bench.cluster.nodes import FOLLOWER, BenchCluster, RepairTotals
 from loadtests.bench.http_load import LoadError
-from loadtests.bench.store import Store
-from rucket_platform.errors import WaitTimeout
-from rucket_platform.wait import poll
+from loadtests.bench.servers.rucket import FOLLOWER, Rucket, metric_total
+from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.faults.processes import Role, processes_with_role
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -22,12 +22,19 @@ REPLICA_COUNT = 3
 DATA_FRAGMENT_COUNTS = {3: 1, 4: 2, 5: 3}
 """The number of data fragments by cluster size. A three-node cluster replicates all objects."""
 
+FETCHED = "rucket_repair_fetched_bytes_total"
 WARM_UP_S = 1.0
 POLL_INTERVAL_S = 0.5
 SETTLED_S = 5.0
 FETCHED_SHARE_MIN = 0.5
-REPORT_TIMEOUT_S = 60.0
 REPAIR_TIMEOUT_S = 1_800.0
+
+
+class RepairTotals(NamedTuple):
+    """The bytes that nodes have fetched so far, and the number of blobs that they still lack."""
+
+    fetched_bytes: int
+    missing_count: int
 
 
 class ObjectCounts(NamedTuple):
@@ -49,25 +56,25 @@ def plan_objects(member_count: int, node_bytes: int) -> ObjectCounts:
     )
 
 
-def fill(members: BenchCluster, store: Store, node_bytes: int) -> None:
+def fill(cluster: Rucket, node_bytes: int) -> None:
     """Upload objects until each node stores about `node_bytes`.
 
     Raises:
         LoadError: An upload failed or took too long.
     """
-    counts = plan_objects(len(members.targets), node_bytes)
+    store = cluster.store
+    counts = plan_objects(len(cluster.servers), node_bytes)
     for count, size_bytes in (
         (counts.small_count, SMALL_BYTES),
         (counts.large_count, LARGE_BYTES),
     ):
         for first in range(0, count, UPLOAD_BATCH_SIZE):
             store.seed(store.new_prefix("kept"), min(UPLOAD_BATCH_SIZE, count - first), size_bytes)
-    members.await_caught_up()
+    cluster.await_caught_up()
 
 
 def measure_loss(
-    members: BenchCluster,
-    store: Store,
+    cluster: Rucket,
     remedy: RecoveryAction,
     node_bytes: int,
     user_count: int,
@@ -76,8 +83,7 @@ def measure_loss(
     """Destroy a follower, apply a remedy and wait until redundancy is restored.
 
     Args:
-        members: The nodes of a cluster that has been filled with data.
-        store: The store that the clients use.
+        cluster: A cluster that has been filled with data.
         remedy: Whether to replace or remove the lost node.
         node_bytes: The amount of object data on each node.
         user_count: The number of clients that write and read throughout.
@@ -86,41 +92,41 @@ def measure_loss(
     Raises:
         LoadError: A client received an incorrect response, or the repair did not finish.
     """
-    members.await_caught_up()
-    with ClusterUsers(store, user_count) as users:
+    cluster.await_caught_up()
+    with ClusterUsers(cluster.store, user_count) as users:
         users.await_each(READ, time.monotonic() + WARM_UP_S)
         started_s = time.monotonic()
         time.sleep(seconds)
         before = users.between(started_s, time.monotonic())
-        number = members.find(FOLLOWER)
-        peers = members.peers(number)
+        number = cluster.find(FOLLOWER)
+        peers = [other for other in range(len(cluster.servers)) if other != number]
         unresponsive_s = time.monotonic()
-        members.freeze(number)
-        try:
-            members.await_failed(number)
-            failed_s = time.monotonic()
-        finally:
-            members.kill(number)
-        members.lose_data(number)
+        for process in processes_with_role(cluster.servers[number].pid, Role.GROUP):
+            process.suspend()
+        cluster.wait_until(lambda: _has_failed(cluster, number, peers[0]), "detect the failure")
+        failed_s = time.monotonic()
+        cluster.servers[number].kill()
+        cluster.servers[number].lose_data()
         users.await_each(WRITE, time.monotonic())
         repair_start_s = time.monotonic()
         if remedy is RecoveryAction.REPLACED:
             repairing: Sequence[int] = (number,)
             expected_bytes, initial_bytes = node_bytes, 0
-            members.start(number)
-            users.spread(range(len(members.targets)))
+            cluster.start(number)
+            users.spread(range(len(cluster.servers)))
         else:
             # No spare node can take the lost fragments, so their objects are re-encoded.
             repairing, expected_bytes = peers, node_bytes // 2
-            initial_bytes = _fetched_bytes(members, peers)
-            members.remove(number)
+            metrics = "\n".join(map(cluster.metrics, peers))
+            initial_bytes = int(metric_total(metrics, FETCHED) or 0)
+            cluster.admin(peers[0]).remove_node(cluster.names[number], is_lost=True)
             users.spread(peers)
-        progress = _await_repair(members, repairing, repair_start_s, initial_bytes, expected_bytes)
+        progress = _await_repair(cluster, repairing, repair_start_s, initial_bytes, expected_bytes)
         repair_s, size_bytes = progress[-1]
     during = users.between(repair_start_s, repair_start_s + repair_s)
     return NodeLossResult(
         remedy=remedy,
-        member_count=len(members.targets),
+        member_count=len(cluster.servers),
         failed_after_s=failed_s - unresponsive_s,
         whole_after_s=repair_s,
         size_bytes=size_bytes,
@@ -131,24 +137,26 @@ def measure_loss(
     )
 
 
-def _fetched_bytes(members: BenchCluster, numbers: Sequence[int]) -> int:
-    found: list[RepairTotals] = []
+def _has_failed(cluster: Rucket, number: int, observer: int) -> bool:
+    with suppress(AdminApiError, ServerUnreachable):
+        return cluster.admin(observer).node_health().get(cluster.names[number]) == "failed"
+    return False
 
-    def is_reported() -> bool:
-        totals = members.repair_totals(numbers)
-        if totals is not None:
-            found.append(totals)
-        return totals is not None
 
-    if not poll(is_reported, timeout_s=REPORT_TIMEOUT_S):
-        raise WaitTimeout(
-            f"the nodes did not report their repair progress within {REPORT_TIMEOUT_S:g} s"
-        )
-    return found[0].fetched_bytes
+def repair_totals(metrics: Iterable[str]) -> RepairTotals | None:
+    """Sum the nodes' repair metrics. Returns None until every node has scanned its blobs."""
+    fetched_bytes = missing_count = 0
+    for text in metrics:
+        fetched = metric_total(text, FETCHED)
+        missing = metric_total(text, "rucket_repair_missing_blobs")
+        if fetched is None or missing is None:
+            return None
+        fetched_bytes, missing_count = fetched_bytes + int(fetched), missing_count + int(missing)
+    return RepairTotals(fetched_bytes, missing_count)
 
 
 def _await_repair(
-    members: BenchCluster,
+    cluster: Rucket,
     numbers: Sequence[int],
     since_s: float,
     initial_bytes: int,
@@ -163,7 +171,7 @@ def _await_repair(
     progress = [(0.0, 0)]
     while True:
         time.sleep(POLL_INTERVAL_S)
-        totals = members.repair_totals(numbers)
+        totals = repair_totals(map(cluster.metrics, numbers))
         now_s = time.monotonic() - since_s
         if totals is not None:
             fetched_bytes = totals.fetched_bytes - initial_bytes

@@ -7,38 +7,33 @@ first bottleneck of larger clusters.
 
 import argparse
 import os
-import shlex
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import fmean
 from typing import TypeVar
 
 import psutil
-from rich.console import Console
 
 from loadtests.bench.calibration import background_calibration
-from loadtests.bench.cluster.nodes import LEADER, BenchCluster, running_cluster
 from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.endpoints import EndpointError
 from loadtests.bench.figures import percentile
-from loadtests.bench.growth.model import Cluster, Load, Usage, fit, normalize_cpu_speed
-from loadtests.bench.growth.report import GrowthReport, print_report, write_report
+from loadtests.bench.growth.model import Cluster, Load, Usage, normalize_cpu_speed
+from loadtests.bench.growth.report import growth_result
 from loadtests.bench.http_load import LoadError
-from loadtests.bench.machine import commit, describe_machine
+from loadtests.bench.program import Benchmark, log
+from loadtests.bench.results import Result
+from loadtests.bench.servers.rucket import LEADER, Rucket, metric_total
 from loadtests.bench.store import Store
+from loadtests.bench.units import number_between
 from loadtests.bench.workloads import GetObjects, PutObjects
-from rucket_platform.command_line import ExitCode, positive_int, run_command
-from rucket_platform.errors import TargetError, WaitTimeout
+from rucket_platform.command_line import positive_int
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of
-from rucket_platform.targets.local_server import LocalServers, local_server
 from rucket_platform.topology import SettingValue
-from rucket_platform.wait import poll
 
 T = TypeVar("T")
 
@@ -49,7 +44,6 @@ SETTINGS: Mapping[str, Mapping[str, SettingValue]] = {"server": {"workers": 1}}
 SETTLING_S = 2.0
 IDLE_S = 4.0
 WARM_UP_S = 1.0
-LEADER_TIMEOUT_S = 60.0
 CONNECTION_MULTIPLIER = 8
 """The connection count is multiplied by this factor for the second small-PUT run.
 
@@ -58,47 +52,23 @@ The additional connections produce larger batches.
 TRIES_MAX = 3
 SHARE_MAX = 0.6
 """The maximum fraction of the machine's CPU for all nodes combined. The clients need the rest."""
-FILE_WIDTH = 160
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmark and write a report if it succeeds. All nodes are stopped on exit."""
-    return run_command(_parser(), arguments)
+    parser = Benchmark("loadtests.bench.growth", __doc__)
+    add, cores = parser.add_argument, number_between(float, 0.1, 64)
+    add("--nodes", type=_node_count, nargs="+", default=NODE_COUNTS, help="default: 1 3 5 7")
+    add("--cores", type=cores, default=0.12, help="CPU cores for each node (default: %(default)s)")
+    parser.add_count("--connections", 32, "total number of client connections")
+    parser.add_count("--seconds", 5, "duration of each workload")
+    return parser.run(_measure_all, arguments)
 
 
-def _run(options: argparse.Namespace) -> int:
-    messages = Console(stderr=True)
-
-    def log(text: str) -> None:
-        messages.print(text, markup=False, highlight=False)
-
-    folder = options.data_dir or Path(tempfile.gettempdir())
-    try:
-        _check_share(max(options.nodes) * options.cores)
-        folder.mkdir(parents=True, exist_ok=True)
-        machine = describe_machine(folder)
-        counts = sorted(set(options.nodes))
-        clusters = normalize_cpu_speed([measure_cluster(count, options, log) for count in counts])
-    except (EndpointError, LoadError) as error:
-        log(f"{error}\nNo report was written.")
-        return ExitCode.UNJUDGED
-    report = GrowthReport(
-        command=f"python -m loadtests.bench.growth {shlex.join(sys.argv[1:])}".rstrip(),
-        date=datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
-        commit=commit(),
-        machine=machine,
-        connection_count=options.connections,
-        clusters=clusters,
-        models=fit(clusters),
-    )
-    console = Console()
-    if not console.is_terminal:
-        console.width = FILE_WIDTH
-    print_report(report, console)
-    if options.report is not None:
-        write_report(report, options.report)
-        log(f"report: {options.report / 'index.html'}")
-    return ExitCode.PASSED
+def _measure_all(options: argparse.Namespace, folder: Path) -> Result:
+    _check_share(max(options.nodes) * options.cores)
+    clusters = [measure_cluster(count, options, folder) for count in sorted(set(options.nodes))]
+    return growth_result(normalize_cpu_speed(clusters))
 
 
 def _check_share(cores: float) -> None:
@@ -110,9 +80,7 @@ def _check_share(cores: float) -> None:
         )
 
 
-def measure_cluster(
-    node_count: int, options: argparse.Namespace, log: Callable[[str], None]
-) -> Cluster:
+def measure_cluster(node_count: int, options: argparse.Namespace, folder: Path) -> Cluster:
     """Start a cluster of `node_count` nodes and measure each workload.
 
     Raises:
@@ -125,42 +93,26 @@ def measure_cluster(
         *(PutObjects(size, connection_count=connection_count) for size in SIZES_BYTES),
         *(GetObjects(size, connection_count=connection_count) for size in SIZES_BYTES),
     ]
-    with cpu_groups(node_count) as groups, _running_nodes(groups, options.data_dir) as members:
-        store = Store(members.endpoint())
-        store.open()
+    with ExitStack() as stack:
+        groups = stack.enter_context(cpu_groups(node_count))
+        prefixes = [group.command_prefix for group in groups]
+        members = Rucket(folder, node_count, settings=SETTINGS, prefixes=prefixes)
+        store = stack.enter_context(members).store
         for workload in workloads:
             workload.prepare(store)
-        if node_count > 1:
-            members.await_caught_up()
+        members.await_caught_up()
         with _cpu_limits(groups, options.cores):
             time.sleep(SETTLING_S)
             _, idle = _measure_usage(members, lambda: time.sleep(IDLE_S))
-            idle_leader, idle_other = _by_role(idle, _find_leader(members))
-            loads = [
-                _measure(members, store, workload, options.seconds, log) for workload in workloads
-            ]
+            idle_leader, idle_other = _by_role(idle, members.find(LEADER))
+            loads = [_measure(members, store, workload, options.seconds) for workload in workloads]
             high_concurrency_puts = PutObjects(
                 KIB, connection_count=connection_count * CONNECTION_MULTIPLIER
             )
-            high_concurrency_load = _measure(
-                members, store, high_concurrency_puts, options.seconds, log
-            )
+            high_concurrency_load = _measure(members, store, high_concurrency_puts, options.seconds)
     return Cluster(
         node_count, options.cores, idle_leader, idle_other, tuple(loads), high_concurrency_load
     )
-
-
-@contextmanager
-def _running_nodes(groups: Sequence[CpuGroup], data_dir: Path | None) -> Iterator[BenchCluster]:
-    """Run a node in each cgroup."""
-    prefixes = [group.command_prefix for group in groups]
-    if len(prefixes) > 1:
-        with running_cluster(len(prefixes), data_dir, SETTINGS, prefixes) as members:
-            yield members
-        return
-    folder = Path(tempfile.mkdtemp(prefix="rucket-node-", dir=data_dir))
-    with local_server(SETTINGS, directory=folder, command_prefix=prefixes[0]) as server:
-        yield BenchCluster(LocalServers([server]))
 
 
 @contextmanager
@@ -176,33 +128,29 @@ def _cpu_limits(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
 
 
 def _measure(
-    members: BenchCluster,
-    store: Store,
-    workload: PutObjects | GetObjects,
-    seconds: float,
-    report: Callable[[str], None],
+    members: Rucket, store: Store, workload: PutObjects | GetObjects, seconds: float
 ) -> Load:
     """Measure a workload, retrying if requests fail or the leader changes."""
     for _ in range(TRIES_MAX - 1):
         try:
             return _measure_once(members, store, workload, seconds)
         except LoadError as error:
-            report(f"{error}; retrying the measurement")
+            log(f"{error}; retrying the measurement")
     return _measure_once(members, store, workload, seconds)
 
 
 def _measure_once(
-    members: BenchCluster, store: Store, workload: PutObjects | GetObjects, seconds: float
+    members: Rucket, store: Store, workload: PutObjects | GetObjects, seconds: float
 ) -> Load:
     workload.stage(store).run(WARM_UP_S)
     staged = workload.stage(store)
-    leader = _find_leader(members)
-    wal_before = members.wal_totals(leader)
+    leader = members.find(LEADER)
+    metrics_before = members.metrics(leader)
     with background_calibration() as calibrations_s:
         measured, usages = _measure_usage(members, lambda: staged.run(seconds))
-    batch_size = members.wal_totals(leader).batch_size_since(wal_before)
+    batch_size = mean_batch_size(metrics_before, members.metrics(leader))
     staged.verify()
-    if _find_leader(members) != leader:
+    if members.find(LEADER) != leader:
         raise LoadError(f"{workload.name}: the leader changed during the measurement")
     leader_usage, follower_usage = _by_role(usages, leader)
     latencies_s = [each for times in measured.latencies_s.values() for each in times]
@@ -219,23 +167,18 @@ def _measure_once(
     )
 
 
-def _find_leader(members: BenchCluster) -> int:
-    """Return the leader's node number. A single node counts as the leader."""
-    found: list[int] = []
-    if len(members.targets) == 1:
-        return 0
-
-    def is_known() -> bool:
-        with suppress(TargetError):
-            found.append(members.find(LEADER))
-        return bool(found)
-
-    if not poll(is_known, timeout_s=LEADER_TIMEOUT_S):
-        raise WaitTimeout(f"the cluster did not report a leader within {LEADER_TIMEOUT_S:g} s")
-    return found[0]
+def mean_batch_size(before: str, after: str) -> float:
+    """Return the commands per log batch between two readings of metrics, or 1 without writes."""
+    if not (before and after):
+        raise LoadError("the leader did not report its metrics")
+    commands, batches = (
+        (metric_total(after, name) or 0) - (metric_total(before, name) or 0)
+        for name in ("rucket_wal_batch_entries_sum", "rucket_wal_batch_entries_count")
+    )
+    return commands / batches if batches else 1.0
 
 
-def _measure_usage(members: BenchCluster, action: Callable[[], T]) -> tuple[T, list[Usage]]:
+def _measure_usage(members: Rucket, action: Callable[[], T]) -> tuple[T, list[Usage]]:
     """Call a function, and return its result and each node's resource usage per second."""
     before, began_s = _usage_by_node(members), time.monotonic()
     result = action()
@@ -246,9 +189,9 @@ def _measure_usage(members: BenchCluster, action: Callable[[], T]) -> tuple[T, l
     ]
 
 
-def _usage_by_node(members: BenchCluster) -> list[Usage]:
+def _usage_by_node(members: Rucket) -> list[Usage]:
     """Return each node's total resource usage since its processes started."""
-    return [_node_usage(target.pids[0]) for target in members.targets]
+    return [_node_usage(server.pid) for server in members.servers]
 
 
 def _node_usage(supervisor_pid: int) -> Usage:
@@ -273,59 +216,11 @@ def _by_role(usages: Sequence[Usage], leader: int) -> tuple[Usage, Usage]:
     return usages[leader], Usage(*map(fmean, zip(*followers, strict=True)))
 
 
-def _cores(text: str) -> float:
-    cores = float(text)
-    if not 0.1 <= cores <= 64:
-        raise argparse.ArgumentTypeError("the number of cores must be between 0.1 and 64")
-    return cores
-
-
 def _node_count(text: str) -> int:
     count = positive_int(text)
     if count == 2:
         raise argparse.ArgumentTypeError("a cluster needs at least 3 nodes")
     return count
-
-
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m loadtests.bench.growth", description=__doc__)
-    parser.set_defaults(run=_run)
-    parser.add_argument(
-        "--nodes",
-        type=_node_count,
-        nargs="+",
-        default=NODE_COUNTS,
-        metavar="COUNT",
-        help="cluster sizes to benchmark (default: 1 3 5 7)",
-    )
-    parser.add_argument(
-        "--cores",
-        type=_cores,
-        default=0.12,
-        help="fraction of a CPU core that each node may use (%(default)s)",
-    )
-    parser.add_argument(
-        "--connections",
-        type=positive_int,
-        default=32,
-        help=(
-            "total number of client connections (%(default)s). The small-object PUT workload "
-            f"is also run with {CONNECTION_MULTIPLIER} times as many connections"
-        ),
-    )
-    parser.add_argument(
-        "--seconds", type=positive_int, default=5, help="duration of each workload (%(default)s)"
-    )
-    parser.add_argument(
-        "--report",
-        type=Path,
-        metavar="DIR",
-        help="directory in which to write index.html and growth.json",
-    )
-    parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory in which the nodes store their data"
-    )
-    return parser
 
 
 if __name__ == "__main__":

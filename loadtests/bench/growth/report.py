@@ -1,29 +1,18 @@
-"""Renders the scaling benchmark's report as terminal tables, HTML and JSON."""
+"""Builds the result of the scaling benchmark."""
 
-import json
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
-from pathlib import Path
+from collections.abc import Iterator, Sequence
 
-from rich.console import Console
-
-from loadtests.bench.arguments import format_size
-from loadtests.bench.growth.model import MB, Cluster, Load, Machine, Model
-from loadtests.bench.tables import print_table
+from loadtests.bench.growth.model import MB, Cluster, Load, Machine, Model, fit
+from loadtests.bench.results import Result, series_of, table_of
+from loadtests.bench.units import format_size
 from rucket_platform.reports.content import (
+    Block,
     Cell,
     Chart,
-    Facts,
-    Report,
-    Section,
-    Series,
     Table,
     Text,
-    Verdict,
 )
-from rucket_platform.reports.page import html
 
-FORMAT_VERSION = 1
 US = 1_000_000
 LARGER_COUNTS = (3, 10, 30, 100)
 LARGER_MACHINE = Machine(cores=4)
@@ -41,213 +30,83 @@ MODEL = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class GrowthReport:
-    """The results of a completed scaling benchmark.
-
-    Attributes:
-        models: A model for each request type. Empty if too few clusters were measured.
-    """
-
-    command: str
-    date: str
-    commit: str
-    machine: Mapping[str, str]
-    connection_count: int
-    clusters: Sequence[Cluster]
-    models: Sequence[Model]
-
-
-def write_report(report: GrowthReport, directory: Path) -> None:
-    """Write `index.html` and `growth.json` into `directory`."""
-    tables = {"batches": batch_table(report).rows, "forecast": forecast_table(report).rows}
-    text = json.dumps(
-        {"format_version": FORMAT_VERSION, **_to_json_data(report), **tables}, indent=2
-    )
-    text += "\n"
-    directory.mkdir(parents=True, exist_ok=True)
-    (directory / "growth.json").write_text(text, encoding="utf-8")
-    (directory / "index.html").write_text(html(to_page(report)), encoding="utf-8")
-
-
-def print_report(report: GrowthReport, console: Console) -> None:
-    """Print the results as tables."""
-    for table in (
-        measured_table(report),
-        batch_table(report),
-        idle_table(report),
-        *_model_tables(report),
-    ):
-        print_table(table, console)
-
-
-def to_page(report: GrowthReport) -> Report:
-    """Build the HTML report, with results, charts and a description of the method."""
-    facts: tuple[tuple[str, Cell], ...] = (
-        ("command", report.command),
-        ("commit", report.commit),
-        ("date", report.date),
-        *report.machine.items(),
-        ("connections", report.connection_count),
-    )
-    sections = [
-        Section(
-            "Measured",
-            (
-                Text(METHOD),
-                measured_table(report),
-                *_charts(report),
-                batch_table(report),
-                idle_table(report),
-            ),
-        )
+def growth_result(clusters: Sequence[Cluster]) -> Result:
+    """Tabulate the measurements, and a forecast if enough cluster sizes were measured."""
+    models = fit(clusters)
+    rates: dict[str, dict[int, float]] = {}
+    for cluster in clusters:
+        for load in cluster.loads:
+            rates.setdefault(_name(load), {})[cluster.node_count] = load.per_second
+    heading = f"Requests/s with {clusters[0].cores:.0%} of a core per node"
+    rows: list[dict[str, Cell]] = [
+        {heading: name, **{f"{count} nodes": rate for count, rate in by_size.items()}}
+        for name, by_size in rates.items()
     ]
-    if report.models:
-        sections.append(Section("Larger clusters", (Text(MODEL), *_model_tables(report))))
-    return Report(
-        title="Cluster scaling",
-        verdict=Verdict(None, _summary(report)),
-        about=Facts(facts),
-        sections=tuple(sections),
-    )
-
-
-def _to_json_data(report: GrowthReport) -> dict[str, object]:
-    """Convert the report to JSON data, turning named tuples into objects."""
-
-    def convert(value: object) -> object:
-        if isinstance(value, tuple) and hasattr(value, "_asdict"):
-            return convert(value._asdict())
-        if isinstance(value, dict):
-            return {key: convert(each) for key, each in value.items()}
-        if isinstance(value, list | tuple):
-            return [convert(each) for each in value]
-        return value
-
-    return {key: convert(value) for key, value in asdict(report).items()}
-
-
-def _summary(report: GrowthReport) -> str:
-    first, last = report.clusters[0], report.clusters[-1]
-    ratios = ", ".join(
-        f"{_name(load)} {after.per_second / load.per_second:.1f}"
-        for load, after in zip(first.loads, last.loads, strict=True)
-    )
-    return f"Throughput of {last.node_count} nodes relative to {first.node_count}: {ratios}."
+    published = [table_of("Throughput", rows)]
+    series = tuple(series_of(name, by_size.items()) for name, by_size in rates.items())
+    blocks: list[Block] = [
+        Text(METHOD),
+        table_of(heading, (row for each in clusters for row in _measured_rows(each, models))),
+        Chart("Throughput by cluster size", "nodes", "per second", series, is_y_logarithmic=True),
+        table_of(
+            "Small PUTs in the leader's node process, and idle CPU", map(_batch_row, clusters)
+        ),
+    ]
+    if models:
+        blocks += [Text(MODEL), _constants_table(models), _forecast_table(models)]
+        estimate: dict[str, Cell] = {
+            f"Estimated requests/s with {LARGER_MACHINE.cores:g} cores per node": _name(models[0])
+        }
+        for count in LARGER_COUNTS:
+            limit = models[0].limits(count, LARGER_MACHINE)[0]
+            estimate[f"{count} nodes"] = round(limit.per_second, -2)
+        published.append(table_of("Estimate", [estimate]))
+    return Result("Cluster scaling", blocks, published=published, data={"clusters": clusters})
 
 
 def _name(request: Load | Model) -> str:
     return f"{request.method} {format_size(request.size_bytes)}"
 
 
-def measured_table(report: GrowthReport) -> Table:
-    """Build the results table, with a row for each request type and cluster size."""
-    models = {_name(model): model for model in report.models}
-    rows: list[tuple[Cell, ...]] = []
-    for number, first in enumerate(report.clusters[0].loads):
-        for cluster in report.clusters:
-            load = cluster.loads[number]
-            leader, follower = cluster.costs(load)
-            count, model = cluster.node_count, models.get(_name(first))
-            expected = (
-                model.limits(count, Machine(cluster.cores), load.batch_size)[0].per_second
-                if model is not None and count > 1
-                else None
-            )
-            rows.append(
-                (
-                    _name(load),
-                    count,
-                    round(load.per_second),
-                    None if expected is None else round(expected),
-                    round(load.yardstick_s * 1000, 1),
-                    round(load.p50_ms, 1),
-                    round(load.p99_ms, 1),
-                    round(leader.cpu_s * US),
-                    round(follower.cpu_s * US) if count > 1 else None,
-                    round((leader.cpu_s + follower.cpu_s * (count - 1)) * US),
-                    round(100 * load.leader.cpu_s / cluster.cores),
-                    round(100 * load.other.cpu_s / cluster.cores) if count > 1 else None,
-                )
-            )
-    return Table(
-        f"each node is limited to {report.clusters[0].cores:g} CPU cores",
-        (
-            "request",
-            "nodes",
-            "per second",
-            "predicted",
-            "calibration ms",
-            "p50 ms",
-            "p99 ms",
-            "CPU µs: leader",
-            "follower",
-            "all",
-            "% of CPU limit: leader",
-            "follower",
-        ),
-        tuple(rows),
-    )
+def _measured_rows(cluster: Cluster, models: Sequence[Model]) -> Iterator[dict[str, Cell]]:
+    count, machine = cluster.node_count, Machine(cluster.cores)
+    for number, load in enumerate(cluster.loads):
+        leader, follower = cluster.costs(load)
+        predicted = None
+        if models and count > 1:
+            predicted = models[number].limits(count, machine, load.batch_size)[0].per_second
+        yield {
+            "request": _name(load),
+            "nodes": count,
+            "per second": load.per_second,
+            "predicted": predicted,
+            "calibration ms": load.yardstick_s * 1000,
+            "p50 ms": load.p50_ms,
+            "p99 ms": load.p99_ms,
+            "leader CPU µs": leader.cpu_s * US,
+            "follower CPU µs": follower.cpu_s * US if count > 1 else None,
+            "total CPU µs": (leader.cpu_s + follower.cpu_s * (count - 1)) * US,
+            "leader busy %": round(100 * load.leader.cpu_s / cluster.cores),
+            "follower busy %": round(100 * load.other.cpu_s / cluster.cores) if count > 1 else None,
+        }
 
 
-def batch_table(report: GrowthReport) -> Table:
-    """Build the table that splits the cost of a small PUT into per-command and per-batch costs."""
-    rows: list[tuple[Cell, ...]] = []
-    for cluster in report.clusters:
-        low_load, high_load = cluster.loads[0], cluster.crowded
-        on_leader = (
-            cluster.costs(low_load),
-            cluster.costs(high_load),
-            cluster.command_costs(high_load),
-            cluster.batch_costs(),
-        )
-        rows.append(
-            (
-                cluster.node_count,
-                round(low_load.batch_size, 1),
-                round(high_load.batch_size, 1),
-                *(round(leader.node_process_s * US) for leader, _ in on_leader),
-            )
-        )
-    return Table(
-        f"{_name(report.clusters[0].crowded)} in the leader's node process",
-        (
-            "nodes",
-            "batch size: few clients",
-            "many clients",
-            "µs per PUT: few clients",
-            "many clients",
-            "µs per command",
-            "µs per batch",
-        ),
-        tuple(rows),
-    )
+def _batch_row(cluster: Cluster) -> dict[str, Cell]:
+    return {
+        "nodes": cluster.node_count,
+        "batch size, few clients": cluster.loads[0].batch_size,
+        "batch size, many clients": cluster.crowded.batch_size,
+        "µs per command": cluster.command_costs(cluster.crowded)[0].node_process_s * US,
+        "µs per batch": cluster.batch_costs()[0].node_process_s * US,
+        "idle leader, % of a core": 100 * cluster.idle_leader.cpu_s,
+        "idle follower": 100 * cluster.idle_other.cpu_s if cluster.node_count > 1 else None,
+    }
 
 
-def idle_table(report: GrowthReport) -> Table:
-    """Build the table of CPU usage on idle nodes."""
-    return Table(
-        "idle CPU usage",
-        ("nodes", "% of a core: leader", "follower"),
-        tuple(
-            (
-                each.node_count,
-                round(100 * each.idle_leader.cpu_s, 2),
-                round(100 * each.idle_other.cpu_s, 2) if each.node_count > 1 else None,
-            )
-            for each in report.clusters
-        ),
-    )
-
-
-def _model_tables(report: GrowthReport) -> list[Table]:
-    return [constants_table(report), forecast_table(report)] if report.models else []
-
-
-def constants_table(report: GrowthReport) -> Table:
+def _constants_table(models: Sequence[Model]) -> Table:
     """Build the table of the model's fitted constants."""
     rows: list[tuple[Cell, ...]] = []
-    for model in report.models:
+    for model in models:
         for part, cost, unit in (
             ("node process, µs", model.node_process, US),
             ("gateways, µs", model.others, US),
@@ -265,11 +124,11 @@ def constants_table(report: GrowthReport) -> Table:
     )
 
 
-def forecast_table(report: GrowthReport) -> Table:
+def _forecast_table(models: Sequence[Model]) -> Table:
     """Build the table that predicts the first two bottlenecks of larger clusters."""
     machine = LARGER_MACHINE
     rows: list[tuple[Cell, ...]] = []
-    for model in report.models:
+    for model in models:
         for count in LARGER_COUNTS:
             first, second, *_ = model.limits(count, machine)
             rows.append(
@@ -289,49 +148,3 @@ def forecast_table(report: GrowthReport) -> Table:
         ("request", "nodes", "per second", "first bottleneck", "next limit", "next bottleneck"),
         tuple(rows),
     )
-
-
-def _charts(report: GrowthReport) -> list[Chart]:
-    counts = tuple(float(each.node_count) for each in report.clusters)
-    found = []
-    for method in ("PUT", "GET"):
-        kinds = [
-            number for number, load in enumerate(report.clusters[0].loads) if load.method == method
-        ]
-        found.append(
-            Chart(
-                f"{method} throughput by cluster size",
-                "nodes",
-                "per second",
-                tuple(
-                    Series(
-                        _name(report.clusters[0].loads[number]),
-                        counts,
-                        tuple(each.loads[number].per_second for each in report.clusters),
-                    )
-                    for number in kinds
-                ),
-            )
-        )
-    costs = [
-        [cluster.costs(load) for load in cluster.loads if load.method == "PUT"]
-        for cluster in report.clusters
-    ]
-    names = [_name(load) for load in report.clusters[0].loads if load.method == "PUT"]
-    found.append(
-        Chart(
-            "CPU time per PUT by cluster size",
-            "nodes",
-            "µs",
-            tuple(
-                Series(
-                    f"{name}, {role_name}",
-                    counts,
-                    tuple(each[kind][role].cpu_s * US for each in costs),
-                )
-                for kind, name in enumerate(names)
-                for role, role_name in enumerate(("leader", "follower"))
-            ),
-        )
-    )
-    return found

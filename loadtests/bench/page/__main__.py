@@ -1,199 +1,154 @@
-"""Run all benchmarks for the performance page on this machine, and write the page's tables.
+"""Run the benchmarks of the performance page, and write each section as soon as it is measured.
 
-Each section runs in its own process. If a section fails, the remaining sections still run, and the
-page says that the section was not measured. Use an idle machine.
+Figures from uncommitted code or a busy machine are refused. A section that fails keeps its earlier
+figures, and the remaining sections still run.
 """
 
 import argparse
+import os
 import shlex
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from signal import SIGINT
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.page.markdown import MarkerError
-from loadtests.bench.page.run_record import RunRecord, begin_run, fill_page, read_run, result_path
-from loadtests.bench.page.sections import SECTIONS, Section
-from loadtests.bench.peers.process import require_executable
-from rucket_platform.command_line import ExitCode, interrupts_deferred, positive_int, run_command
+import msgspec
+import psutil
 
-PAGE = Path("docs/performance.md")
-DEFAULT_REPORT = Path("dist/performance")
-PEER_PROGRAMS = ("minio", "mc", "garage")
+from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.machine import commit
+from loadtests.bench.page.markdown import (
+    OTHER_CORES_MAX,
+    PageError,
+    SavedReport,
+    find_block,
+    headline_text,
+    replace_block,
+    require_publishable,
+    section_text,
+)
+from loadtests.bench.page.sections import SECTIONS, Section
+from loadtests.bench.program import PROGRAMS, Benchmark, log
+from loadtests.bench.rendering import markdown_table
+from loadtests.bench.throughput import BASELINE_TITLE
+from rucket_platform.command_line import ExitCode, interrupts_deferred, run_command
+
+PAGE, README = Path("docs/performance.md"), Path("README.md")
+PEERS = ("minio", "mc", "garage")
+IDLE_TRIES = 20
 CLEANUP_TIMEOUT_S = 90.0
 LOG_TAIL_LINES = 15
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the benchmarks and write the page. Fails if any section is left without results."""
-    return run_command(_parser(), arguments)
+    """Run the benchmarks and write the page. Fails if any section could not be updated."""
+    parser = Benchmark("loadtests.bench.page", __doc__, list(PROGRAMS))
+    add, names = parser.add_argument, [section.name for section in SECTIONS]
+    add("--only", choices=names, action="append", help="update only this section. Can be repeated")
+    add("--resume", action="store_true", help="skip sections that the page has for this commit")
+    add("--quick", action="store_true", help="test the setup, and write the page into --report")
+    parser.add_count("--timeout", 600, "time limit for each section, in seconds")
+    parser.add_path("--page", "FILE", f"the page to update (default: {PAGE})")
+    parser.set_defaults(page=PAGE, report=Path("dist/performance"))
+    parser.set_defaults(run=lambda o: _run(parser, o), **{n: shutil.which(n) for n in PEERS})
+    return run_command(parser, arguments)
 
 
-def _run(options: argparse.Namespace) -> int:
-    programs = {name: getattr(options, name) for name in (*PEER_PROGRAMS, "baseline")}
+def _run(parser: Benchmark, options: argparse.Namespace) -> int:
     try:
-        for name, program in programs.items():
-            require_executable(f"--{name}", program)
-        fill_page(options.page.read_text(), RunRecord({}, is_quick=False), options.report)
-    except (EndpointError, MarkerError) as error:
-        _print_status(f"error: {error}")
-        return ExitCode.UNJUDGED
-    for name in PEER_PROGRAMS:
-        if programs[name] is None:
-            _print_status(f"warning: {name} is not installed. Pass --{name} FILE to include it.")
-    if options.resume:
-        record = read_run(options.report)
-    else:
-        data_dir = options.data_dir or Path(tempfile.gettempdir())
-        record = begin_run(options.report, data_dir, programs, is_quick=options.quick)
-    for section in SECTIONS:
-        is_missing = not result_path(options.report, section).exists()
-        if section.name in options.only if options.only else is_missing:
-            _measure(section, _command(section, record, programs, options), options)
-    page, missing = fill_page(options.page.read_text(), record, options.report)
-    target = options.report / PAGE.name if record.is_quick else options.page
-    target.write_text(page)
-    _print_status(f"wrote {target}")
-    for name, reason in missing.items():
-        _print_status(
-            f"benchmark section {name} has no results, because {reason}. Run again with --resume "
-            "to measure it."
-        )
-    return ExitCode.FAILED if missing else ExitCode.PASSED
+        programs = parser.programs(options)
+    except EndpointError as error:
+        raise PageError(str(error)) from error
+    page = options.page.read_text(encoding="utf-8")
+    sections = [each for each in SECTIONS if not options.only or each.name in options.only]
+    blocks = {each: find_block(page, each.name)[1] for each in sections}
+    if options.resume and not options.only:
+        sections = [each for each in sections if f"commit {commit()}," not in blocks[each]]
+    for name in PEERS:
+        if name not in programs and any(name in each.programs for each in sections):
+            log(f"warning: {name} is not installed. Pass --{name} FILE to include it.")
+    options.report.mkdir(parents=True, exist_ok=True)
+    target = options.page
+    if options.quick:
+        target = options.report / "quick.md"
+        target.write_text(f"Do not publish the figures of this quick run.\n\n{page}", "utf-8")
+    failed = []
+    for section in sections:
+        if not options.quick:
+            require_publishable(commit(), 0)
+            require_publishable(commit(), _busy_cores())
+        try:
+            report = _measure(section, programs, options)
+            if not options.quick:
+                require_publishable(report.commit, report.other_cores)
+        except PageError as error:
+            log(f"{section.name}: {error}")
+            failed.append(section.name)
+            continue
+        page = _update(target, section.name, section_text(section.name, report))
+        if target == PAGE and "<!-- generated: headline -->" in README.read_text("utf-8"):
+            _update(README, "headline", headline_text(page))
+    if failed:
+        log(f"These sections were not updated: {', '.join(failed)}. Repeat them with --resume.")
+    return ExitCode.FAILED if failed else ExitCode.PASSED
 
 
-def _command(
-    section: Section,
-    record: RunRecord,
-    programs: Mapping[str, Path | None],
-    options: argparse.Namespace,
-) -> list[str]:
-    return [
-        *(sys.executable, "-m", section.module),
-        *shlex.split(section.arguments),
-        *shlex.split(section.quick_arguments if record.is_quick else ""),
-        *section.program_arguments(programs),
-        *("--report", str(options.report / section.name)),
-        *(("--data-dir", str(options.data_dir)) if options.data_dir else ()),
-    ]
+def _update(path: Path, block: str, content: str) -> str:
+    text = replace_block(path.read_text(encoding="utf-8"), block, content)
+    path.write_text(text, encoding="utf-8")
+    log(f"{block}: updated {path}")
+    return text
 
 
-def _measure(section: Section, command: Sequence[str], options: argparse.Namespace) -> None:
-    """Run a section's benchmark. A failure is reported, and leaves the section without results."""
-    log = options.report / f"{section.name}.log"
-    shutil.rmtree(options.report / section.name, ignore_errors=True)
-    if options.data_dir is not None:
-        options.data_dir.mkdir(parents=True, exist_ok=True)
-    _print_status(f"{section.name}: {shlex.join(command)}")
+def _busy_cores() -> float:
+    """Wait briefly for the whole machine to become idle, and return the cores that are in use."""
+    cores = 0.0
+    for _ in range(IDLE_TRIES):
+        cores = psutil.cpu_percent(interval=1) / 100 * (os.cpu_count() or 1)
+        if cores <= OTHER_CORES_MAX:
+            break
+    return cores
+
+
+def _measure(
+    section: Section, programs: Mapping[str, Path], options: argparse.Namespace
+) -> SavedReport:
+    """Run a section's benchmark, and print its comparison with the baseline, if there is one."""
+    folder, log_file = options.report / section.name, options.report / f"{section.name}.log"
+    shutil.rmtree(folder, ignore_errors=True)
+    command = [sys.executable, *section.command(programs, is_quick=options.quick)]
+    command += ["--report", str(folder)]
+    command += ["--data-dir", str(options.data_dir)] if options.data_dir else []
+    log(f"{section.name}: {shlex.join(command)}")
     started_s = time.monotonic()
-    with log.open("wb") as output:
+    with log_file.open("wb") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output, start_new_session=True)
     try:
         process.wait(options.timeout)
     except subprocess.TimeoutExpired:
-        _print_status(
-            f"{section.name}: stopping after {options.timeout} s. Increase --timeout to allow "
-            "more time."
-        )
+        raise PageError(f"not finished after {options.timeout} s. Increase --timeout.") from None
     finally:
-        _stop(process)
-    if process.returncode:
-        tail = "\n".join(log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:])
-        _print_status(
-            f"{section.name}: failed with exit code {process.returncode}. The log {log} ends "
-            f"with:\n{tail}"
-        )
-    else:
-        _print_status(f"{section.name}: finished in {time.monotonic() - started_s:.0f} s")
-
-
-def _stop(process: subprocess.Popen[bytes]) -> None:
-    """Interrupt the benchmark if it is still running, so that it shuts down its servers."""
-    with interrupts_deferred():
-        process.send_signal(SIGINT)
-        try:
-            process.wait(CLEANUP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
+        with interrupts_deferred():
+            process.send_signal(SIGINT)  # A benchmark that is still running stops its servers.
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(CLEANUP_TIMEOUT_S)
             process.kill()
             process.wait()
-
-
-def _print_status(text: str) -> None:
-    sys.stderr.write(f"{text}\n")
-
-
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m loadtests.bench.page", description=__doc__)
-    parser.set_defaults(run=_run)
-    for name in PEER_PROGRAMS:
-        parser.add_argument(
-            f"--{name}",
-            type=Path,
-            metavar="FILE",
-            default=shutil.which(name),
-            help=f"the {name} executable (default: {name}, if installed)",
-        )
-    parser.add_argument(
-        "--baseline",
-        type=Path,
-        metavar="FILE",
-        help="another rucket executable, used as the baseline for the cluster's throughput and "
-        "CPU time",
-    )
-    parser.add_argument(
-        "--resume",
-        action="store_true",
-        help=(
-            "resume an earlier run, skipping the benchmarks that already have results in the "
-            "report directory"
-        ),
-    )
-    parser.add_argument(
-        "--only",
-        choices=[section.name for section in SECTIONS],
-        action="append",
-        help=(
-            "run only the benchmark for this section of the page. Can be repeated. Add "
-            "--resume to keep the results of the other sections"
-        ),
-    )
-    parser.add_argument(
-        "--quick",
-        action="store_true",
-        help=(
-            "run minimal workloads as a smoke test. The results are written to the --report "
-            "directory, and the performance page is not updated"
-        ),
-    )
-    parser.add_argument(
-        "--timeout",
-        type=positive_int,
-        default=420,
-        metavar="SECONDS",
-        help="time limit for each benchmark (%(default)s)",
-    )
-    parser.add_argument(
-        "--page", type=Path, default=PAGE, metavar="FILE", help="the page to update (%(default)s)"
-    )
-    parser.add_argument(
-        "--report",
-        type=Path,
-        default=DEFAULT_REPORT,
-        metavar="DIR",
-        help="directory for benchmark reports and logs (%(default)s)",
-    )
-    parser.add_argument(
-        "--data-dir",
-        type=Path,
-        metavar="DIR",
-        help="directory in which the servers store their data",
-    )
-    return parser
+    # A benchmark that misses its target still writes a report, and its figures are published.
+    try:
+        report = msgspec.json.decode(next(folder.glob("*.json")).read_bytes(), type=SavedReport)
+    except (StopIteration, msgspec.DecodeError) as error:
+        tail = "\n".join(log_file.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:])
+        raise PageError(f"there is no valid report. {log_file} ends with:\n{tail}") from error
+    log(f"{section.name}: finished in {time.monotonic() - started_s:.0f} s")
+    for table in report.tables:
+        if table.title == BASELINE_TITLE:
+            print(f"\n{table.title}: {section.name}\n\n{markdown_table(table)}\n", flush=True)
+    return report
 
 
 if __name__ == "__main__":

@@ -1,49 +1,100 @@
-"""Formats Markdown tables, and replaces the generated blocks of a page."""
+"""Writes a benchmark's report into the generated blocks of the performance page and the README."""
 
 import re
-from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
-MISSING = "-"
+from loadtests.bench.machine import DIRTY, UNKNOWN
+from loadtests.bench.rendering import markdown_table
+from loadtests.bench.results import Run, table_of
+from loadtests.bench.throughput import TIMES
+from rucket_platform.errors import PlatformError
+from rucket_platform.reports.content import Table
 
-Cell = str | float | None
-
-
-class MarkerError(Exception):
-    """A page lacks the markers of a generated block."""
-
-
-def number(value: float) -> str:
-    """Format a measurement with about three significant digits. Whole numbers are not rounded."""
-    if isinstance(value, int) or value >= 100:
-        return f"{value:,.0f}"
-    return f"{value:.1f}" if value >= 10 else f"{value:.2f}"
-
-
-def table(columns: Sequence[str], rows: Iterable[Sequence[Cell]]) -> str:
-    """Format a table with the first column aligned left and the other columns aligned right."""
-    lines = [_line(columns), "|---|" + "---:|" * (len(columns) - 1), *map(_line, rows)]
-    return "\n".join(lines)
+OTHER_CORES_MAX = 0.15
+HEADLINES = (
+    ("single", "Single server", ("PUT 1 KiB", "PUT 1 MiB", "GET 1 KiB")),
+    ("throughput", "Three nodes", ("PUT 1 KiB", "PUT 1 MiB", "GET 1 KiB")),
+    ("coded", "Six nodes, 4+2 coding", ("4 clients PUT 16 MiB", "4 clients GET 16 MiB")),
+)
 
 
-def _line(cells: Sequence[Cell]) -> str:
-    texts = (
-        MISSING if cell is None else cell if isinstance(cell, str) else number(cell)
-        for cell in cells
+class PageError(PlatformError):
+    """A page lacks the markers of a generated block, or figures are unfit for publication."""
+
+
+@dataclass(frozen=True, slots=True)
+class SavedReport(Run):
+    """The part of a JSON report that all benchmarks share."""
+
+    tables: list[Table]
+    published: list[Table]
+
+
+def require_publishable(commit: str, other_cores: float) -> None:
+    """Refuse figures from uncommitted code or a busy machine.
+
+    Raises:
+        PageError: The figures must not be published.
+    """
+    if commit.endswith(DIRTY) or commit == UNKNOWN:
+        raise PageError(
+            f"the code is uncommitted, or changed during the run ({commit}). Commit the files that "
+            "`git status` lists, or test the setup with --quick."
+        )
+    if other_cores > OTHER_CORES_MAX:
+        raise PageError(
+            f"the machine is busy: other programs used {other_cores:.2f} cores, and the limit is "
+            f"{OTHER_CORES_MAX}. Stop these programs, or test the setup with --quick."
+        )
+
+
+def section_text(name: str, report: SavedReport) -> str:
+    """Return a section's tables, followed by the command, commit and machine that produced them."""
+    machine = report.machine
+    peers = "".join(f", {machine[peer]}" for peer in ("minio", "garage") if peer in machine)
+    source = (
+        f"`make bench-page ARGS=--only={name}` at commit {report.commit}, {report.date[:10]}. "
+        f"{machine['cores']} {machine['cpu']} cores, {machine['memory']}, "
+        f"{machine['filesystem'].split()[0]}, Python {machine['python']}{peers}."
     )
-    return f"| {' | '.join(texts)} |"
+    return "\n\n".join([*map(markdown_table, report.published), source])
+
+
+def headline_text(page: str) -> str:
+    """Return the README's table, which repeats a few rows of the performance page."""
+    rows = []
+    for name, deployment, workloads in HEADLINES:
+        first_table = find_block(page, name)[1].strip().partition("\n\n")[0]
+        lines = [line.strip("| ").split(" | ") for line in first_table.splitlines()]
+        for cells in (cells for cells in lines if cells[0] in workloads):
+            row = dict(zip(lines[0], cells, strict=True))
+            rows.append(
+                {
+                    "Deployment": deployment,
+                    "Request": cells[0].rpartition(" clients ")[2],
+                    "Rate": f"{cells[1]}/s" if "Requests/s" in row else f"{cells[1]} MiB/s",
+                    f"{TIMES} MinIO": row.get(f"{TIMES} MinIO"),
+                }
+            )
+    return markdown_table(table_of("", rows))
+
+
+def find_block(page: str, name: str) -> re.Match[str]:
+    """Find the block `name`. The first group is the text between its markers.
+
+    Raises:
+        PageError: The page does not have exactly one such block.
+    """
+    begin, end = f"<!-- generated: {name} -->", f"<!-- end: {name} -->"
+    found = list(re.finditer(f"{begin}(.*?){end}", page, re.DOTALL))
+    if len(found) != 1:
+        raise PageError(
+            f"the page must contain the markers {begin} and {end} exactly once, in that order"
+        )
+    return found[0]
 
 
 def replace_block(page: str, name: str, content: str) -> str:
-    """Return the page with new content between the markers of the block `name`.
-
-    Raises:
-        MarkerError: The page does not have exactly one such block.
-    """
-    begin, end = f"<!-- generated: {name} -->", f"<!-- end: {name} -->"
-    block = re.compile(f"{re.escape(begin)}.*?{re.escape(end)}", re.DOTALL)
-    replaced, count = block.subn(lambda _: f"{begin}\n\n{content}\n\n{end}", page)
-    if count != 1:
-        raise MarkerError(
-            f"the page must contain the markers {begin} and {end} exactly once, in that order"
-        )
-    return replaced
+    """Return the page with new content between the markers of the block `name`."""
+    start, end = find_block(page, name).span(1)
+    return f"{page[:start]}\n\n{content}\n\n{page[end:]}"

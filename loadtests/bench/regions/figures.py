@@ -23,7 +23,6 @@ class Lag:
         missing_count: The number of sampled objects that did not arrive in time.
         said_s: The lag that the source region reported every half second. Empty if the server
             has no such metric.
-        others_cores: The number of cores that unrelated processes used during the measurement.
     """
 
     pair: str
@@ -32,7 +31,6 @@ class Lag:
     points: tuple[tuple[float, float], ...]
     missing_count: int
     said_s: tuple[float, ...]
-    others_cores: float
 
     def percentile_s(self, share: float) -> float | None:
         """Return the lag at the given quantile, or None if too many objects never arrived."""
@@ -69,7 +67,6 @@ class CatchUp:
     ready_after_s: float
     whole_after_s: float | None
     said_after_s: float | None
-    others_cores: float
 
     @property
     def per_second(self) -> float | None:

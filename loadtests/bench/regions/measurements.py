@@ -3,13 +3,9 @@
 import threading
 import time
 from itertools import count
-from types import TracebackType
 from typing import NamedTuple, Self
 
-import psutil
-
-from loadtests.bench.http_load import LoadError, run_scripts
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.http_load import LoadError
 from loadtests.bench.regions.clients import (
     WRITER_COUNT,
     ArrivalTracker,
@@ -28,8 +24,8 @@ from loadtests.bench.regions.figures import (
     lost_writes,
     rate,
 )
-from loadtests.bench.regions.pair import Backlog, Region, RegionPair
-from loadtests.bench.store import CONNECTION_COUNT, Store, send_once
+from loadtests.bench.regions.pair import Backlog, RegionPair
+from loadtests.bench.store import Store
 
 SMALL_BYTES = 1024
 POLLED_PER_SECOND = 20
@@ -51,14 +47,14 @@ class WriteLimit(NamedTuple):
 
 
 class BacklogMonitor:
-    """Polls a region for its replication backlog until the context exits.
+    """Polls the first region for its replication backlog until the context exits.
 
     Attributes:
         samples: The reported backlogs with their timestamps. Empty if the server reports none.
     """
 
-    def __init__(self, region: Region) -> None:
-        self._region = region
+    def __init__(self, pair: RegionPair) -> None:
+        self._pair = pair
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self.samples: list[tuple[float, Backlog]] = []
@@ -75,49 +71,9 @@ class BacklogMonitor:
 
     def _run(self) -> None:
         while not self._stopping.wait(WATCH_PAUSE_S):
-            backlog = self._region.backlog()
+            backlog = self._pair.backlog()
             if backlog is not None:
                 self.samples.append((time.monotonic(), backlog))
-
-
-class BackgroundCpu:
-    """Measures the CPU usage of all processes other than the regions and the clients.
-
-    Attributes:
-        cores: The average number of busy cores. Available after the context exits.
-    """
-
-    def __init__(self, pair: RegionPair) -> None:
-        self._servers = ProcessTree(*(region.pid for region in pair.regions))
-        self._started = 0.0, 0.0
-        self.cores = 0.0
-
-    def __enter__(self) -> Self:
-        """Record the starting time and CPU usage."""
-        self._started = time.monotonic(), self._busy_s()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None
-    ) -> None:
-        """Compute the average CPU usage, unless the measurement has failed."""
-        if kind is None:
-            started_s, busy_s = self._started
-            self.cores = max(0.0, self._busy_s() - busy_s) / (time.monotonic() - started_s)
-
-    def _busy_s(self) -> float:
-        client_times = psutil.Process().cpu_times()
-        system_times = psutil.cpu_times()
-        idle_s = (
-            system_times.idle + system_times.iowait + system_times.guest + system_times.guest_nice
-        )
-        return float(
-            sum(system_times)
-            - idle_s
-            - self._servers.cpu_s()
-            - client_times.user
-            - client_times.system
-        )
 
 
 def measure_lag(pair: RegionPair, per_second: int, seconds: int, wait_timeout_s: float) -> Lag:
@@ -138,7 +94,7 @@ def measure_lag(pair: RegionPair, per_second: int, seconds: int, wait_timeout_s:
     writers = Writers(
         [source], prefix, per_second * seconds, SMALL_BYTES, per_second, on_acknowledged
     )
-    with BackgroundCpu(pair) as background, readers, BacklogMonitor(pair.regions[0]) as monitor:
+    with readers, BacklogMonitor(pair) as monitor:
         with writers:
             writers.run_for(seconds)
         readers.await_all(wait_timeout_s)
@@ -150,7 +106,6 @@ def measure_lag(pair: RegionPair, per_second: int, seconds: int, wait_timeout_s:
         points=lag_points(writers.acknowledged, readers.arrived_s, writers.started_s),
         missing_count=len(readers.expected) - len(readers.arrived_s),
         said_s=tuple(backlog.lag_s for _, backlog in monitor.samples),
-        others_cores=background.cores,
     )
 
 
@@ -167,11 +122,11 @@ def measure_catch_up(
     pair.kill(1)
     object_count, written_in_s = _write(source, prefix, size_bytes, write_limit)
     started_s = time.monotonic()
-    pair.regions[1].start()
+    pair.regions[1].start(0)
     ready_after_s = time.monotonic() - started_s
     listing = ArrivalTracker(target, prefix)
     points: list[tuple[float, int]] = []
-    with BackgroundCpu(pair) as background, BacklogMonitor(pair.regions[0]) as monitor:
+    with BacklogMonitor(pair) as monitor:
         while (
             listing.contiguous_count < object_count
             and time.monotonic() - started_s < wait_timeout_s
@@ -198,7 +153,6 @@ def measure_catch_up(
         ready_after_s=ready_after_s,
         whole_after_s=points[-1][0] if is_complete else None,
         said_after_s=None if backlog_empty_s is None else backlog_empty_s - started_s,
-        others_cores=background.cores,
     )
 
 
@@ -208,9 +162,7 @@ def _write(store: Store, prefix: str, size_bytes: int, limit: WriteLimit) -> tup
     written, elapsed_s = 0, 0.0
     while written < object_count and elapsed_s < limit.seconds:
         numbers = range(written, min(written + WRITE_BATCH_SIZE, object_count))
-        requests = store.put_requests(prefix, numbers, size_bytes)
-        scripts = [send_once(requests[each::CONNECTION_COUNT]) for each in range(CONNECTION_COUNT)]
-        elapsed_s += run_scripts(store.endpoint, scripts, float("inf")).elapsed_s
+        elapsed_s += store.send_all(store.put_requests(prefix, numbers, size_bytes))
         written = numbers.stop
     return written, elapsed_s
 
@@ -227,7 +179,7 @@ def measure_region_failover(
     prefix = pair.stores[0].new_prefix("death")
     object_count = per_second * (seconds + int(FAILOVER_TIMEOUT_S))
     writers = Writers(pair.stores, prefix, object_count, SMALL_BYTES, per_second)
-    with writers, BacklogMonitor(pair.regions[0]) as monitor:
+    with writers, BacklogMonitor(pair) as monitor:
         writers.run_for(seconds)
         write_rate = rate(dict(writers.acknowledged), writers.started_s)
         killed_s = time.monotonic()
@@ -236,7 +188,7 @@ def measure_region_failover(
     present = _await_stable_listing(pair.stores[1], prefix)
     lost_count, lost_s = lost_writes(0, writers.acknowledged, present)
     started_s = time.monotonic()
-    pair.regions[0].start()
+    pair.regions[0].start(0)
     _await_all(pair, prefix, set(writers.acknowledged), wait_timeout_s)
     return RegionFailover(
         per_second=write_rate,

@@ -4,15 +4,28 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.arguments import format_size, parse_options, parse_size
+from loadtests.bench.arguments import check_names, create_parser, rounds_of, workloads_of
 from loadtests.bench.endpoints import (
     Endpoint,
     EndpointError,
     parse_endpoint,
     require_loopback,
 )
+from loadtests.bench.units import format_size, parse_size
 
 HERE = "http://127.0.0.1:9100"
+
+
+def parse_options(arguments):
+    parser = create_parser()
+    options = parser.parse_args(arguments)
+    check_names(parser, options)
+    return options
+
+
+def listed_counts(arguments):
+    found = workloads_of(parse_options([*arguments, "--only", "LIST 1000 keys"]))
+    return tuple(each.object_count for each in found)
 
 
 def test_defaults_measure_an_own_rucket() -> None:
@@ -20,23 +33,23 @@ def test_defaults_measure_an_own_rucket() -> None:
     options = parse_options([])
 
     assert options.target is None
-    assert options.sizes_bytes == (1024, 65536, 1048576)
-    assert (options.round_count, options.seconds, options.report) == (5, 5.0, None)
+    assert options.sizes == (1024, 65536, 1048576)
+    assert (rounds_of(options).count, rounds_of(options).seconds, options.report) == (5, 5.0, None)
 
 
 def test_quick_is_shorter_but_what_is_said_wins() -> None:
     """--quick shortens what no other flag says."""
     options = parse_options(["--quick", "--rounds", "7", "--report", "out"])
 
-    assert (options.round_count, options.seconds) == (7, 1.5)
+    assert (rounds_of(options).count, rounds_of(options).seconds) == (7, 1.5)
     assert options.report == Path("out")
 
 
 def test_listings_are_out_of_as_many_keys_as_is_said() -> None:
     """Each count is a listing of its own; quick runs have a small one."""
-    assert parse_options([]).listed_counts == (10_000,)
-    assert parse_options(["--quick"]).listed_counts == (2_000,)
-    assert parse_options(["--listed", "1000,1000000"]).listed_counts == (1_000, 1_000_000)
+    assert listed_counts([]) == (10_000,)
+    assert listed_counts(["--quick"]) == (2_000,)
+    assert listed_counts(["--listed", "1000,1000000"]) == (1_000, 1_000_000)
 
 
 def test_stores_are_named_with_keys_and_processes() -> None:
@@ -46,8 +59,8 @@ def test_stores_are_named_with_keys_and_processes() -> None:
     )
 
     assert options.target == Endpoint("a", "127.0.0.1", 9100, "key", "secret")
-    assert [peer.name for peer in options.peers] == ["b"]
-    assert options.pids == {"b": 42}
+    assert [peer.name for peer in options.peer] == ["b"]
+    assert dict(options.pid) == {"b": 42}
 
 
 @pytest.mark.parametrize(
@@ -60,6 +73,7 @@ def test_stores_are_named_with_keys_and_processes() -> None:
         (["--pid", "rucket=me"], "Use the format NAME=PID"),
         (["--sizes", "1KiB,huge"], "not a valid size"),
         (["--sizes", "1GiB"], "not a valid size"),
+        (["--only", "("], "invalid regular expression"),
         (["--rounds", "0"], "must be between"),
         (["--seconds", "1e9"], "must be between"),
         (["--seconds", "soon"], "not a number"),

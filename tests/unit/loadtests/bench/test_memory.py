@@ -15,5 +15,5 @@ def test_a_connection_takes_what_all_of_them_added() -> None:
     )
 
     assert memory.per_connection == 8 * 1024
-    assert any("8.0 KiB" in line for line in memory.lines())
-    assert any(line.startswith("1,000,000 objects, idle") for line in memory.lines())
+    assert ("per connection, KiB", 8) in memory.table().rows
+    assert ("1,000,000 objects, idle, MiB", 200) in memory.table().rows

@@ -1,71 +1,86 @@
 """The benchmark's report."""
 
 import json
-from dataclasses import replace
-from pathlib import Path
 
-from rich.console import Console
+import pytest
 
 from loadtests.bench.client_limits import ClientLimit
-from loadtests.bench.figures import Ratio
-from loadtests.bench.limits import LimitSummary
-from loadtests.bench.report import Report, print_report, to_json, to_markdown, write_report
+from loadtests.bench.coded import coded_result
+from loadtests.bench.figures import Ratio, Sample, summarize_samples
+from loadtests.bench.large_workloads import GetRanges
+from loadtests.bench.limits import LimitSummary, limits_table
+from loadtests.bench.rendering import markdown_table
+from loadtests.bench.throughput import BASELINE, throughput_result
+from tests.unit.loadtests.bench.reports import render
 from tests.unit.loadtests.bench.samples import summary
 
-REPORT = Report(
-    command="python -m loadtests.bench",
-    date="2026-01-02 03:04 UTC",
-    commit="abc1234",
-    quick=False,
-    machine={"cores": "2"},
-    servers={"rucket": "Rucket", "other": "Other"},
-    summaries=[summary("rucket", 2000, 300), summary("other", 1000, None)],
-    ratios=[Ratio("GET 1 KiB", "rucket", "other", 2.0, 1.9, 2.1)],
+RESULT = throughput_result(
+    "Benchmark",
+    [summary("rucket", 2000, 300), summary("other", 1000, None)],
+    [Ratio("GET 1 KiB", "rucket", "other", 2.0, 1.9, 2.1)],
 )
 
 
-def test_markdown_has_the_command_the_machine_and_a_ratio_for_the_peer() -> None:
-    """What was not measured is a dash; the ratio stands in the peer's row."""
-    page = to_markdown(REPORT)
+def test_markdown_has_the_command_the_machine_and_a_ratio_for_the_peer(tmp_path):
+    render(RESULT, tmp_path, "bench")
+    page = (tmp_path / "bench.md").read_text().replace("\N{EN DASH}", "-")
 
     assert "`python -m loadtests.bench`" in page
     assert "Commit abc1234, 2026-01-02 03:04 UTC.\n" in page
-    assert "| cores | 2 |" in page
-    assert (
-        "| GET 1 KiB | rucket | 2,000 | 1,999..2,001 | 1.2 | 0.50 | 2.12 | 300 | 50.0 | - | - |"
-        in page
-    )
-    assert (
-        "| GET 1 KiB | other | 1,000 | 999..1,001 | 1.2 | 0.50 | 2.12 | - | 50.0 | - "
-        "| 2.00 (1.90..2.10) |" in page
-    )
+    assert "| cores | 2 |\n| cores used by other programs | 0.25 |" in page
+    assert "| GET 1 KiB | rucket | 2,000 | 0.1 | 1.25 | 0.5 | 2.12 | 300 | 50 | - | - |" in page
+    assert "| other | 1,000 | 0.2 | 1.25 | 0.5 | 2.12 | - | 50 | - | 2.00 (1.90..2.10) |" in page
 
 
-def test_json_reads_back() -> None:
-    """Programs find the same figures, and the format's version."""
-    read = json.loads(to_json(REPORT))
+def test_json_reads_back(tmp_path):
+    render(RESULT, tmp_path, "bench")
+    read = json.loads((tmp_path / "bench.json").read_text())
 
     assert read["format_version"] == 2
     assert [row["store"] for row in read["summaries"]] == ["rucket", "other"]
     assert read["ratios"][0]["median"] == 2.0
 
 
-def test_report_is_written_as_two_files(tmp_path: Path) -> None:
-    """The directory is made when it is missing."""
-    write_report(REPORT, tmp_path / "new")
+def test_report_is_written_in_three_formats(tmp_path):
+    render(RESULT, tmp_path / "new", "bench")
 
-    assert sorted(path.name for path in (tmp_path / "new").iterdir()) == ["bench.json", "bench.md"]
+    names = sorted(path.name for path in (tmp_path / "new").iterdir())
+    assert names == ["bench.json", "bench.md", "index.html"]
 
 
-def test_table_names_a_workload_once() -> None:
-    """The second store's row leaves the name out."""
-    console = Console(width=160, record=True, quiet=False)
-    with console.capture() as capture:
-        print_report(REPORT, console)
+def test_table_names_a_workload_once(tmp_path):
+    text = "\n".join(render(RESULT, tmp_path, "bench"))
 
-    text = capture.get()
     assert text.count("GET 1 KiB") == 1
     assert "2.00 (1.90..2.10)" in text
+
+
+@pytest.mark.parametrize(("rate", "passed"), [(200, True), (91, True), (89, False)])
+def test_a_regression_is_a_loss_beyond_the_spread_of_the_baseline(rate, passed):
+    samples = [
+        Sample(store, "PUT", number, (0.1,) * count, 1, 1.0, 0.1, 1.0, None)
+        for number, old_rate in enumerate((95, 100, 100, 100, 105))
+        for store, count in (("new", rate), (BASELINE, old_rate))
+    ]
+
+    result = throughput_result("", *summarize_samples(samples))
+
+    assert result.verdict.passed is passed
+    assert result.tables[1].rows[0][2] == 10
+    assert BASELINE not in markdown_table(result.published[0])
+
+
+def test_coded_report_has_rates_range_costs_and_idle_cpu():
+    samples = [
+        Sample("Rucket", GetRanges().name, 0, (0.1,) * 2, 8192, 1.0, 0.1, 0.001, None, 3 * 8192),
+        Sample("Rucket", "GET", 0, (0.1,), 16 << 20, 0.5, 0.1, 1.0, None),
+        Sample("MinIO", "GET", 0, (0.1,), 16 << 20, 0.25, 0.1, 1.0, None),
+    ]
+
+    rates, costs = coded_result(samples, {"Rucket": 0.01}).published
+
+    assert rates.rows == (("GET", 32, 64, 0.5),)
+    assert [row[1] for row in costs.rows] == [3, 500, 1]
 
 
 def test_limits_stand_below_the_table_when_they_were_measured() -> None:
@@ -76,13 +91,12 @@ def test_limits_stand_below_the_table_when_they_were_measured() -> None:
     ]
     near = ClientLimit("GET 1 KiB", 50.0, 20000, 0.5, {"other": 5.0}, ("30% recv_into",))
 
-    page = to_markdown(replace(REPORT, limits=limits, client_limits=[near]))
+    page = markdown_table(limits_table(limits)) + near.describe()
 
     assert "| GET | nginx | 4,000 | 10,000 | 0.40 (0.30..0.50) | 0.3 |" in page
     assert "| 0.40 (0.30..0.50) | 0.6, missed |" in page
     assert (
-        "- GET 1 KiB: the client uses 50.0 µs of CPU time per request, "
+        "GET 1 KiB: the client uses 50.0 µs of CPU time per request, "
         "which allows at most 20,000 requests per second."
     ) in page
     assert "speedup is 5.0 over other. The client spends this time in 30% recv_into." in page
-    assert "Compared with the machine" not in to_markdown(REPORT)

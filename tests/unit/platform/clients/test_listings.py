@@ -79,6 +79,5 @@ def test_no_code_reads_a_listing_without_the_checks() -> None:
     }
     assert found == {
         "chaos/execution.py",  # checks only that the server responds
-        "loadtests/bench/peers/garage.py",  # checks only that the key works
         "platform/rucket_platform/stacks/example_commands.py",  # prints an example for users
     }

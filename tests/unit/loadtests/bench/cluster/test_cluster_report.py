@@ -2,13 +2,11 @@
 
 import json
 import re
-from io import StringIO
 from pathlib import Path
 
 import pytest
-from rich.console import Console
 
-from loadtests.bench.cluster.__main__ import main
+from loadtests.bench.cluster.__main__ import main, throughput_workloads
 from loadtests.bench.cluster.clients import READ, WRITE, Request
 from loadtests.bench.cluster.figures import (
     FailoverResults,
@@ -17,16 +15,13 @@ from loadtests.bench.cluster.figures import (
     p99_by_second,
     p99_ms,
 )
-from loadtests.bench.cluster.nodes import (
-    RepairTotals,
-    WalTotals,
-    parse_repair_totals,
-    parse_wal_totals,
-)
-from loadtests.bench.cluster.repair import ObjectCounts, plan_objects
-from loadtests.bench.cluster.report import ClusterReport, print_report, write_report
-from loadtests.bench.cluster.throughput import summarize_samples, throughput_workloads
-from loadtests.bench.figures import Sample
+from loadtests.bench.cluster.repair import ObjectCounts, RepairTotals, plan_objects, repair_totals
+from loadtests.bench.cluster.report import failover_result, loss_result
+from loadtests.bench.figures import Sample, summarize_samples
+from loadtests.bench.results import combine
+from loadtests.bench.runner import select
+from loadtests.bench.throughput import throughput_result
+from tests.unit.loadtests.bench.reports import render
 
 MIB = 1024 * 1024
 
@@ -50,49 +45,35 @@ def test_aims_that_are_missed_are_marked(tmp_path: Path) -> None:
     """And all figures go onto the page and into the file for programs."""
     stores = ("3 nodes", "one node", "MinIO")
     samples = [
-        Sample(store, "PUT", turn, (0.1,) * count, 1, 1.0, 0.1, None, None)
+        Sample(store, "PUT", turn, (0.1,) * count, MIB, 1.0, 0.1, None, None)
         for turn in range(2)
         for store, count in zip(stores, (5, 10, 4), strict=True)
     ]
-    summaries, ratios = summarize_samples(samples, stores)
-    report = ClusterReport(
-        command="",
-        date="",
-        commit="",
-        machine={},
-        member_count=3,
-        deaths=[
-            FailoverResults("leader", (1.0, 4.0), 3, 0),
-            FailoverResults("follower", (0.2, 0.3), 1, 2),
-        ],
-        losses=[loss(RecoveryAction.REPLACED, 25.0), loss(RecoveryAction.REMOVED, 12.0)],
-        summaries=summaries,
-        ratios=ratios,
-        seconds={"losses": 100.0},
-    )
-    console = Console(file=StringIO(), width=200)
-
-    print_report(report, console)
-    write_report(report, tmp_path / "new")
-
-    assert isinstance(console.file, StringIO)
-    shown = console.file.getvalue().replace("\N{EN DASH}", "-")
-    lines = [" ".join(line.split()) for line in shown.splitlines()]
-    assert [line for line in lines if "missed" in line] == [
-        "leader 2 1 4 3 0 missed",
-        "follower 2 0.2 0.3 1 2 missed",
-        "replaced PUT 10 25 2.5 missed",
+    deaths = [
+        FailoverResults("leader", (1.0, 4.0), 3, 0),
+        FailoverResults("follower", (0.2, 0.3), 1, 2),
     ]
-    assert "removed 4 1.5 5 60 12" in lines
-    assert "removed PUT 10 12 1.2 yes" in lines
-    assert [line for line in lines if line.startswith("PUT")] == [
-        "PUT 3 nodes 5 100 100 100 100 100 - - -",
-        "PUT one node 10 100 100 100 100 100 - 0.5 -",
-        "PUT MinIO 4 100 100 100 100 100 - 1.25 -",
+    losses = [loss(RecoveryAction.REPLACED, 25.0), loss(RecoveryAction.REMOVED, 12.0)]
+    throughput = throughput_result("", *summarize_samples(samples))
+    result = combine("", [failover_result(deaths), loss_result(losses), throughput])
+
+    lines = render(result, tmp_path / "new", "cluster")
+
+    assert result.verdict.passed is False
+    assert [line for line in lines if "missed" in line] == [
+        "leader 2 1 4 0 3 missed",
+        "follower 2 0.2 0.3 2 1 missed",
+        "replaced 4 1.5 5 60 12 10 10 1.5 2.5 missed",
+    ]
+    assert "removed 4 1.5 5 60 12 10 10 1.5 1.2 met" in lines
+    assert [line for line in lines if " 100 100 " in line] == [
+        "PUT 3 nodes 5 0 1 100 100 - 20,000 - -",
+        "one node 10 0 1 100 100 - 10,000 - 0.50 (0.50..0.50)",
+        "MinIO 4 0 1 100 100 - 25,000 - 1.25 (1.25..1.25)",
     ]
     page = " ".join((tmp_path / "new" / "index.html").read_text().split())
     assert "p99 latency at least doubles while a lost node is replaced" in page
-    assert "when a follower dies" in page
+    assert "when a leader or follower dies" in page
     assert "PUT: cumulative distribution of request latency" in page
     data = json.loads((tmp_path / "new" / "cluster.json").read_text())
     assert data["losses"][0]["whole_after_s"] == 5.0
@@ -105,24 +86,17 @@ def test_cpu_time_is_compared_per_request_and_round() -> None:
         for store, count, cpu_s in (("new", 20, new_cpu_s), ("baseline", 10, 1.0))
     ]
 
-    _, (ratio,) = summarize_samples(samples, ["new", "baseline"])
+    _, (ratio,) = summarize_samples(samples)
 
     assert (ratio.median, ratio.cpu_median) == (2.0, pytest.approx(0.65))
 
 
 def test_throughput_is_measured_for_each_number_of_clients() -> None:
-    names = [each.name for each in throughput_workloads([16, 256], re.compile("PUT 1 KiB"))]
+    names = [
+        each.name for each in select(throughput_workloads([16, 256]), re.compile("PUT 1 KiB"), "")
+    ]
 
     assert names == ["16 clients PUT 1 KiB", "256 clients PUT 1 KiB"]
-
-
-def test_the_batch_size_is_read_from_the_metrics() -> None:
-    def logged(commands: int, batches: int) -> WalTotals:
-        name = "rucket_wal_batch_entries"
-        return parse_wal_totals(f"{name}_sum {commands}.0\n{name}_count {batches}.0\n")
-
-    assert logged(130, 14).batch_size_since(logged(10, 10)) == 30
-    assert logged(10, 10).batch_size_since(parse_wal_totals("")) == 1
 
 
 def test_users_waits_are_by_method_and_second() -> None:
@@ -154,10 +128,10 @@ def test_what_a_node_lacks_is_read_from_its_metrics() -> None:
     """Once it says so: before, nobody knows."""
     fetched = 'rucket_repair_fetched_bytes_total{pid="7"} 1.5e+06\n'
 
-    assert parse_repair_totals(f"{fetched}rucket_repair_missing_blobs 3.0\n") == RepairTotals(
+    assert repair_totals([f"{fetched}rucket_repair_missing_blobs 3.0\n"]) == RepairTotals(
         1_500_000, 3
     )
-    assert parse_repair_totals(fetched) is None
+    assert repair_totals([fetched]) is None
 
 
 @pytest.mark.parametrize(

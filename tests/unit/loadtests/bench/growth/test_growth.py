@@ -2,15 +2,13 @@
 
 import json
 from dataclasses import replace
-from io import StringIO
 from pathlib import Path
 
 import pytest
-from rich.console import Console
 
 from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.growth.__main__ import main
+from loadtests.bench.growth.__main__ import main, mean_batch_size
 from loadtests.bench.growth.model import (
     Cluster,
     Cost,
@@ -24,7 +22,8 @@ from loadtests.bench.growth.model import (
     fit_to_requests,
     normalize_cpu_speed,
 )
-from loadtests.bench.growth.report import GrowthReport, print_report, write_report
+from loadtests.bench.growth.report import growth_result
+from tests.unit.loadtests.bench.reports import render
 
 US = 1e-6
 IDLE = Usage(0.01, 0.0, 0.0)
@@ -131,20 +130,15 @@ def test_large_bodies_fill_the_network() -> None:
 def test_growth_is_told_to_people_and_to_programs(tmp_path: Path) -> None:
     """With the model beside what was measured."""
     clusters = [cluster(count) for count in (1, 3, 5)]
-    report = GrowthReport("", "", "", {}, 32, clusters, fit(clusters))
-    console = Console(file=StringIO(), width=200)
 
-    print_report(report, console)
-    write_report(report, tmp_path / "new")
+    lines = render(growth_result(clusters), tmp_path / "new", "growth")
 
-    assert isinstance(console.file, StringIO)
-    lines = [" ".join(line.split()) for line in console.file.getvalue().splitlines()]
     # 0.11 of a core is left for 200 + 2 * 50 + 600 / 3 microseconds.
     assert "PUT 1 KiB 3 100 220 10 5 20 500 400 1,300 50 42" in lines
     assert any(line.startswith("PUT 1 KiB 100 192 node process of leader") for line in lines)
     assert "Cluster scaling" in (tmp_path / "new" / "index.html").read_text()
     data = json.loads((tmp_path / "new" / "growth.json").read_text())
-    assert data["clusters"][0]["idle_leader"]["node_process_s"] == 0.01
+    assert Usage(*data["clusters"][0]["idle_leader"]).node_process_s == 0.01
 
 
 @pytest.mark.parametrize(
@@ -195,3 +189,12 @@ def test_what_cannot_be_measured_is_refused(
 
     assert code == 2
     assert said in " ".join(capsys.readouterr().err.split())
+
+
+def test_the_batch_size_is_read_from_the_metrics() -> None:
+    def logged(commands: int, batches: int) -> str:
+        name = "rucket_wal_batch_entries"
+        return f"{name}_sum {commands}.0\n{name}_count {batches}.0\n"
+
+    assert mean_batch_size(logged(10, 10), logged(130, 14)) == 30
+    assert mean_batch_size("other_metric 1", logged(10, 10)) == 1

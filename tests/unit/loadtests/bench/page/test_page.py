@@ -1,59 +1,99 @@
 """Writing the tables of the performance page, and the bodies that the benchmarks upload."""
 
 import hashlib
-import json
-from dataclasses import asdict
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from loadtests.bench.cluster.throughput import BASELINE, summarize_samples
 from loadtests.bench.distinct_bodies import BLOCK_BYTES, distinct_body
-from loadtests.bench.figures import Sample
+from loadtests.bench.figures import Sample, summarize_samples
+from loadtests.bench.page import __main__ as program
 from loadtests.bench.page.__main__ import PAGE, main
-from loadtests.bench.page.markdown import MarkerError, replace_block
-from loadtests.bench.page.run_record import NOT_MEASURED, RunRecord, fill_page, result_path
-from loadtests.bench.page.sections import SECTIONS
+from loadtests.bench.page.markdown import PageError, SavedReport, find_block, replace_block
+from loadtests.bench.page.sections import SECTIONS, Section
+from loadtests.bench.throughput import throughput_result
 from tests.support.paths import REPOSITORY
 
 PAGE_TEXT = (REPOSITORY / PAGE).read_text()
 BY_NAME = {section.name: section for section in SECTIONS}
 
 
-def write_result(report: Path, section: str, text: str) -> None:
-    path = result_path(report, BY_NAME[section])
-    path.parent.mkdir(parents=True)
-    path.write_text(text)
-
-
-def throughput_result() -> str:
+@pytest.fixture
+def bench(tmp_path, monkeypatch):
+    """A copy of the page, and benchmarks that finish at once. The failover benchmark fails."""
+    state = SimpleNamespace(before=("abc", 0.0), during=("abc", 0.0), measured=[])
+    machine = {"cores": "2", "cpu": "Z80", "memory": "1 GiB", "filesystem": "xfs", "python": "3"}
     samples = [
         Sample(store, "16 clients PUT 1 KiB", 0, (0.1,) * count, 1, 1.0, 0.1, 1.0, None)
-        for store, count in (("3 nodes", 2000), (BASELINE, 1000))
+        for store, count in (("3 nodes", 2000), ("MinIO", 800))
     ]
-    summaries, ratios = summarize_samples(samples, ["3 nodes", BASELINE])
-    return json.dumps({"summaries": [*map(asdict, summaries)], "ratios": [*map(asdict, ratios)]})
+    tables = throughput_result("", *summarize_samples(samples)).published
+
+    def measure(section, *_):
+        state.measured.append(section.name)
+        if section.name == "failover":
+            raise PageError("injected")
+        return SavedReport("", "2026-01-02", state.during[0], machine, state.during[1], [], tables)
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(program, "commit", lambda: state.before[0])
+    monkeypatch.setattr(program, "_busy_cores", lambda: state.before[1])
+    monkeypatch.setattr(program, "_measure", measure)
+    PAGE.parent.mkdir()
+    PAGE.write_text(PAGE_TEXT)
+    program.README.write_text("<!-- generated: headline --><!-- end: headline -->")
+    return state
 
 
-def test_a_failed_section_does_not_lose_the_others(tmp_path: Path) -> None:
-    write_result(tmp_path, "throughput", throughput_result())
-    write_result(tmp_path, "scaling", '{"clusters": []}')
-    earlier = replace_block(PAGE_TEXT, "failover", "figures of an earlier run")
+def test_a_failed_section_does_not_lose_the_others(bench):
+    assert main([]) == 1
 
-    page, missing = fill_page(earlier, RunRecord({"CPU": "Z80"}, is_quick=False), tmp_path)
+    page = PAGE.read_text()
+    assert page.count("| PUT 1 KiB | 2,000 | 100 | 500 | 2.5 |") == len(SECTIONS) - 1
+    assert find_block(page, "failover")[1] == find_block(PAGE_TEXT, "failover")[1]
+    bench.measured.clear()
+    main(["--resume"])
+    assert bench.measured == ["failover"]
 
-    assert "| CPU | Z80 |" in page
-    assert "| 16 clients PUT 1 KiB | 2,000 | 100 | 100 | 500 | 2.00 | 0.50 |" in page
-    assert "figures of an earlier run" not in page
-    assert missing.keys() == BY_NAME.keys() - {"throughput"}
-    assert page.count(NOT_MEASURED) == len(missing)
+
+@pytest.mark.usefixtures("bench")
+def test_one_section_is_refreshed_with_its_command_and_commit():
+    assert main(["--only=throughput"]) == 0
+
+    page = PAGE.read_text()
+    assert "`make bench-page ARGS=--only=throughput` at commit abc, 2026-01-02. 2 Z80" in page
+    assert replace_block(page, "throughput", "") == replace_block(PAGE_TEXT, "throughput", "")
+    assert "| Three nodes | PUT 1 KiB | 2,000/s | 2.5 |" in program.README.read_text()
+
+
+@pytest.mark.parametrize("moment", ["before", "during"])
+@pytest.mark.parametrize(
+    ("state", "message"), [(("abc-dirty", 0.0), "uncommitted"), (("abc", 0.5), "used 0.50 cores")]
+)
+def test_uncommitted_code_and_busy_machines_are_refused(bench, moment, state, message, capsys):
+    setattr(bench, moment, state)
+
+    assert main(["--only=single"]) != 0
+    assert message in capsys.readouterr().err
+    assert bool(bench.measured) == (moment == "during")
+    assert main(["--only=single", "--quick"]) == 0
+    assert PAGE.read_text() == PAGE_TEXT
+
+
+def test_a_benchmark_without_a_report_fails_with_its_log(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(program, "SECTIONS", [Section("single", "no_such_benchmark", "", "")])
+    (tmp_path / "page.md").write_text(PAGE_TEXT)
+
+    assert main(["--quick", f"--page={tmp_path}/page.md", f"--report={tmp_path}"]) == 1
+    assert "No module named no_such_benchmark" in capsys.readouterr().err
 
 
 def test_only_the_text_between_the_markers_is_replaced() -> None:
     page = "a\n<!-- generated: x -->\nold\n<!-- end: x -->\nb"
 
     assert replace_block(page, "x", r"\1") == page.replace("old", "\n\\1\n")
-    with pytest.raises(MarkerError, match="generated: y"):
+    with pytest.raises(PageError, match="generated: y"):
         replace_block(page, "y", "")
 
 
@@ -63,12 +103,12 @@ def test_a_page_without_markers_is_rejected_before_anything_runs(
     (tmp_path / "page.md").write_text("# Performance\n")
 
     assert main(["--page", str(tmp_path / "page.md"), "--report", str(tmp_path / "report")]) == 2
-    assert "generated: machine" in capsys.readouterr().err
+    assert "generated: single" in capsys.readouterr().err
     assert not (tmp_path / "report").exists()
 
 
 def test_site_replication_is_left_out_without_the_minio_client() -> None:
-    programs = {"minio": Path("/minio"), "mc": None, "garage": None}
+    programs = {"minio": Path("/minio")}
 
     assert BY_NAME["regions"].program_arguments(programs) == []
     assert BY_NAME["single"].program_arguments(programs) == ["--minio", "/minio"]

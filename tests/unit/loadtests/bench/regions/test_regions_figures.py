@@ -1,10 +1,8 @@
 """Figures of two regions."""
 
 import json
-from io import StringIO
 
 import pytest
-from rich.console import Console
 
 from loadtests.bench.regions.__main__ import main
 from loadtests.bench.regions.clients import Acknowledgement
@@ -20,7 +18,8 @@ from loadtests.bench.regions.figures import (
     rate,
 )
 from loadtests.bench.regions.pair import Backlog, read_backlog
-from loadtests.bench.regions.report import RegionsReport, print_report, report_files
+from loadtests.bench.regions.report import regions_result
+from tests.unit.loadtests.bench.reports import render
 
 ANSWERS = {
     0: Acknowledgement(1.0, 0, client=0),
@@ -35,7 +34,7 @@ ANSWERS = {
 def lag(*taken_s: float, missing_count: int = 0) -> Lag:
     """Of objects that took so long."""
     points = tuple((float(second), each) for second, each in enumerate(taken_s))
-    return Lag("Rucket", 100, 99.6, points, missing_count, (0.1, 0.3, 0.2), 0.25)
+    return Lag("Rucket", 100, 99.6, points, missing_count, (0.1, 0.3, 0.2))
 
 
 def test_what_never_arrives_counts_as_later_than_all_that_did() -> None:
@@ -99,30 +98,25 @@ def test_a_regions_own_word_is_read_from_its_metrics() -> None:
     assert read_backlog(metrics, "eu") is None
 
 
-def test_the_report_has_every_figure_and_says_how_it_was_taken() -> None:
+def test_the_report_has_every_figure_and_says_how_it_was_taken(tmp_path) -> None:
     """On the terminal, on the page and for programs."""
-    caught_up = CatchUp("Rucket", 1000, 1024, 2.0, ((1.0, 0), (6.0, 1000)), 1.0, 6.0, 5.5, 0.25)
-    failed = CatchUp("MinIO", 1000, 1024, 2.0, ((1.0, 0), (6.0, 10)), 1.0, None, None, 0.25)
+    caught_up = CatchUp("Rucket", 1000, 1024, 2.0, ((1.0, 0), (6.0, 1000)), 1.0, 6.0, 5.5)
+    failed = CatchUp("MinIO", 1000, 1024, 2.0, ((1.0, 0), (6.0, 10)), 1.0, None, None)
     death = RegionFailover(
         499.6, 2, 0.015, Backlog(9, 0.04), (0.1, 0.2), 3.0, acknowledgement_timeline(ANSWERS, 3.3)
     )
-    report = RegionsReport("", "", "", {}, [lag(0.1, 6.0)], [caught_up, failed], [death])
-    console = Console(file=StringIO(), width=200)
+    result = regions_result([lag(0.1, 6.0)], [caught_up, failed], [death])
 
-    print_report(report, console)
-    files = report_files(report)
+    lines = render(result, tmp_path, "regions")
 
-    assert isinstance(console.file, StringIO)
-    shown = console.file.getvalue().replace("\N{EN DASH}", "-")
-    lines = [" ".join(line.split()) for line in shown.splitlines()]
-    assert "Rucket 100 100 100 6,000 0 200 300 0.2" in lines
-    assert "Rucket 1 1,000 2 1 6 200 0.2 5.5 0.2" in lines
-    assert "MinIO 1 1,000 2 1 - - - - 0.2" in lines
-    assert "500 2 15 9 150 200 3" in lines
-    page = str(files["index.html"])
+    assert "Rucket 100 100 100 6,000 0 200 300" in lines
+    assert "Rucket 1,000 of 1 KiB 6 1 2 200 0.205 5.5" in lines
+    assert "MinIO 1,000 of 1 KiB - 1 2 - - -" in lines
+    assert "500 2 15 200 150 9 3" in lines
+    page = (tmp_path / "index.html").read_text()
     assert "the p99 replication lag is above 5 s" in page
     assert "that is the RPO" in " ".join(page.split())
-    assert json.loads(files["regions.json"])["deaths"][0]["lost_count"] == 2
+    assert json.loads((tmp_path / "regions.json").read_text())["deaths"][0]["lost_count"] == 2
 
 
 @pytest.mark.parametrize(

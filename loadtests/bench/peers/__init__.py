@@ -1,1 +1,0 @@
-"""Runs the other object stores that the benchmarks compare Rucket with."""

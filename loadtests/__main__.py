@@ -10,164 +10,161 @@ monkey.patch_all()
 get_hub().NOT_ERROR += (KeyboardInterrupt,)
 
 import argparse
-import os
-import platform
-import secrets
 import sys
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from loadtests.client import S3Client, S3Error
-from loadtests.errors import LoadTestError
-from loadtests.outcome import Outcome, read_outcome
-from loadtests.plan import LOCKED, PROFILE_NAMES, VERSIONED
-from loadtests.presentation import comparison, report_files, summary
-from loadtests.samples import Sampler
-from loadtests.shapes import Knee, ShapeName, make_shape
-from loadtests.swarm import SwarmResult, run_swarm
-from loadtests.thresholds import TOTAL, check_thresholds, read_thresholds
+from loadtests.calibration import TOLERANCE_PERCENT, Calibration
+from loadtests.comparison import Comparison
+from loadtests.errors import LoadTestError, NotSupportedError
+from loadtests.execution import execute
+from loadtests.options import (
+    MASTER_PORT,
+    add_run_options,
+    add_search_options,
+    address,
+    load_test,
+    number,
+)
+from loadtests.outcome import read_outcome
+from loadtests.presentation import (
+    endpoints_table,
+    generator_cost,
+    operations_table,
+    report_files,
+    skipped_report_files,
+    table_text,
+)
+from loadtests.tunnel import LOOPBACK
+from loadtests.verdict import judge
+from loadtests.worker import run_tunneled_worker, run_worker
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
+from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import html
-from rucket_platform.targets.cleanup import remove_bucket
-from rucket_platform.targets.reachability import connection_problem
-from rucket_platform.targets.selection import add_options, selected_target
+from rucket_platform.targets.aws_configuration import AwsConfiguration
+from rucket_platform.targets.selection import selected_target
+from rucket_platform.targets.users_file import read_users_file
 from rucket_platform.tools.progress import Progress
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from loadtests.shapes import Shape
+    from loadtests.verdict import Judgment
+    from loadtests.worker_processes import Placement
     from rucket_platform.targets.target import Target
-
-_DEFAULT_REPORT = Path("dist/load")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Return 0 if all thresholds were met, 1 if any was missed, or 2 if there is no result."""
+    """Return 0 if all checks passed, 1 if a check failed, or 2 if requested work did not run."""
     return run_command(_parser(), arguments)
 
 
 def _run(options: argparse.Namespace) -> int:
     progress = Progress(Console(stderr=True))
-    check_folder(options.report)
-    thresholds = read_thresholds(options.thresholds) if options.thresholds else {}
-    shape = make_shape(options.shape, options.concurrency, options.duration_s)
-    started = datetime.now(UTC).isoformat(timespec="seconds")
-    settings = {"logging": {"log_requests": False}}
-    with selected_target(options, progress, settings=settings) as target:
-        swarm, sampler = _generate_load(options, target, shape, progress)
-        connection_error = connection_problem(target)
-        name = target.name
-    outcome = Outcome(
-        target=name,
-        profile=options.profile,
-        shape=options.shape.value,
-        started=started,
-        duration_s=swarm.duration_s,
-        warm_up_s=shape.warm_up_s,
-        worker_count=options.workers,
-        machine=f"{platform.platform()}, {os.cpu_count()} cores",
-        recording=swarm.recording,
-        samples=sampler.samples(swarm.start_s, swarm.duration_s),
-        users=tuple(swarm.users),
-        steps=tuple(shape.steps) if isinstance(shape, Knee) else (),
-        knee=shape.knee if isinstance(shape, Knee) else None,
-        gone=connection_error,
-    )
-    checks = check_thresholds(thresholds, outcome.operations(), outcome.measured_s)
-    outcome = replace(outcome, checks=tuple(checks))
+    test = load_test(options)
+    check_folder(options.report, (options.thresholds, options.users))
+    with _target(options, test.workload.bucket or None, progress) as target:
+        _announce_master(test.placement, progress)
+        try:
+            outcome = execute(test, target, progress)
+        except NotSupportedError as error:
+            exit_code = ExitCode.PASSED if options.allow_skips else ExitCode.UNJUDGED
+            advice = " Choose another workload, or pass --allow-skips." if exit_code else ""
+            print(f"Skipped: {error}.{advice}")
+            files = skipped_report_files(test.name, target.product, str(error), exit_code)
+            write_folder(options.report, files)
+            return exit_code
     # Print the result first, in case writing the report fails.
-    exit_code = _print_result(outcome)
+    print(table_text(operations_table(outcome)))
+    if len(target.endpoints) > 1:
+        print(table_text(endpoints_table(outcome)))
+    print(generator_cost(outcome))
+    exit_code = _print_judgment(judge(outcome))
     write_folder(options.report, report_files(outcome))
     progress.log(f"report: {options.report / 'index.html'}")
     return exit_code
 
 
-def _print_result(outcome: Outcome) -> int:
-    for check in outcome.checks:
-        if not check.kept:
-            measured = "nothing" if check.measured is None else f"{check.measured:.4g}"
-            subject = "all operations" if check.operation == TOTAL else check.operation
-            print(f"threshold missed: {subject}: {check.what} {check.limit:g}, measured {measured}")
-    for mismatch in outcome.recording.wrong_bytes[:5]:
-        print(f"data mismatch: {mismatch}")
-    print(summary(outcome))
-    return 0 if outcome.passed else ExitCode.FAILED
-
-
-def _generate_load(
-    options: argparse.Namespace, target: Target, shape: Shape, progress: Progress
-) -> tuple[SwarmResult, Sampler]:
-    with _bucket(target, progress, options.profile) as bucket:
-        sampler = Sampler(target.pids, target.metrics)
-        title = f"{options.profile}, {options.shape.value}, on {target.name}"
-        typical_duration = (
-            f"{options.duration_s:.0f} s" if options.shape != ShapeName.KNEE else "minutes"
-        )
-        with progress.step(title, typical_duration=typical_duration) as show_status:
-            sampler.start()
-            try:
-                swarm = run_swarm(
-                    target,
-                    bucket=bucket,
-                    profile=options.profile,
-                    shape=shape,
-                    worker_count=options.workers,
-                    show_status=show_status,
-                )
-            finally:
-                sampler.stop()
-    return swarm, sampler
-
-
 @contextmanager
-def _bucket(target: Target, progress: Progress, profile: str) -> Iterator[str]:
-    """Create a bucket for the run, and delete the bucket and its contents on exit."""
-    name = f"load-{secrets.token_hex(6)}"
-    with closing(S3Client(target.connection(), name)) as client:
-        try:
-            client.create_bucket(has_object_lock=profile == LOCKED)
-        except S3Error as error:
-            raise LoadTestError(
-                f"cannot create a bucket at {target.endpoint}: the server returned {error.code}"
-            ) from error
-        try:
-            if profile in (VERSIONED, LOCKED):
-                _enable_versioning(target, client)
-            yield name
-        finally:
-            remove_bucket(target.connection(), name, progress)
+def _target(
+    options: argparse.Namespace, bucket: str | None, progress: Progress
+) -> Iterator[Target]:
+    """Select the target. Unlike the other harnesses, this one accepts several endpoints."""
+    urls = [None] if options.endpoint is None else map(str.strip, options.endpoint.split(","))
+    with ExitStack() as stack:
+        targets = []
+        for url in urls:
+            single = argparse.Namespace(**vars(options) | {"endpoint": url})
+            settings = {"logging": {"log_requests": False}}
+            selected = selected_target(single, progress, settings=settings, bucket=bucket)
+            targets.append(stack.enter_context(selected))
+        endpoints = dict.fromkeys(url for target in targets for url in target.endpoints)
+        authority = next((target.authority for target in targets if target.authority), None)
+        yield replace(targets[0], endpoints=tuple(endpoints), authority=authority)
 
 
-def _enable_versioning(target: Target, client: S3Client) -> None:
-    try:
-        client.enable_versioning()
-        version_id = client.put("kept", b"")
-    except S3Error as error:
-        raise LoadTestError(
-            f"{target.endpoint} does not support versioning: the server returned {error.code}. "
-            "Choose another profile."
-        ) from error
-    if not version_id:
-        raise LoadTestError(
-            f"{target.endpoint} reports that versioning is enabled, but returns no version id for "
-            "a write. Choose another profile."
-        )
+def _announce_master(placement: Placement, progress: Progress) -> None:
+    host, port = placement.listen
+    if placement.expected:
+        command = f"{harness_command('load', 'loadtests')} worker --master {host}:{port}"
+        progress.log(f"start each of the {placement.expected} workers with: {command}")
+    if host not in (LOOPBACK, "localhost"):
+        progress.log(f"warning: anyone who can reach {host}:{port} can disturb this run")
+
+
+def _print_judgment(judgment: Judgment) -> ExitCode:
+    for line in (*(f"warning: {text}" for text in judgment.warnings), *judgment.problems):
+        print(line)
+    print(f"{judgment.verdict.label}: {judgment.summary}", flush=True)
+    return judgment.exit_code
 
 
 def _compare(options: argparse.Namespace) -> int:
-    report = comparison(read_outcome(options.first), read_outcome(options.second))
-    write_folder(options.report, {"index.html": html(report)})
-    print(report.verdict.sentence)
+    inputs = (options.first, options.second)
+    first, second = map(read_outcome, inputs)
+    if options.fail_on_regression is not None and first == second:
+        raise LoadTestError("both arguments contain the same run. Give each run its own --report.")
+    check_folder(options.report, inputs)
+    comparison = Comparison(first, second, options.fail_on_regression)
+    print(table_text(comparison.table()))
+    exit_code = _print_judgment(comparison.judgment)
+    files: dict[str, str | bytes] = {"index.html": html(comparison.report())}
+    if comparison.judgment.cases:
+        files["junit.xml"] = junit_xml(comparison.judgment.cases)
+    write_folder(options.report, files, inputs)
     print(f"report: {options.report / 'index.html'}")
-    return 0
+    return exit_code
+
+
+def _work(options: argparse.Namespace) -> int:
+    if options.stdio:
+        run_tunneled_worker()
+        return ExitCode.PASSED
+    if options.users:
+        account = read_users_file(options.users)[0]
+    else:
+        account = AwsConfiguration(options.aws_profile).account()
+    host, port = options.master
+    print(f"connecting to the master at {host}:{port}, which shows the results", flush=True)
+    run_worker(account, host, port)
+    return ExitCode.PASSED
+
+
+def _calibrate(options: argparse.Namespace) -> int:
+    progress = Progress(Console(stderr=True))
+    table = Calibration(
+        options.warp, options.server_cores, options.duration_s, options.rounds, progress
+    ).run()
+    print(table_text(table))
+    agreeing = len(table.rows) - len(table.failed_rows)
+    print(f"{agreeing} of {len(table.rows)} figures agree within {TOLERANCE_PERCENT}%.")
+    return ExitCode.FAILED if table.failed_rows else ExitCode.PASSED
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -175,45 +172,52 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     run = commands.add_parser("run", help="run a load test against a server")
     run.set_defaults(run=_run)
-    run.add_argument(
-        "profile", choices=PROFILE_NAMES, help="mix of operations that the simulated users perform"
-    )
-    run.add_argument("--shape", type=ShapeName, choices=list(ShapeName), default=ShapeName.STEADY)
-    run.add_argument(
-        "--concurrency",
-        metavar="N",
-        type=positive_int,
-        default=16,
-        help=(
-            "number of concurrent users. With `--shape spike`, the load peaks at five times "
-            "this number"
-        ),
-    )
-    run.add_argument(
-        "--duration-s",
-        type=positive_int,
-        default=30,
-        help=(
-            "duration of the run in seconds. If the load rises in steps (`--shape knee`), "
-            "this is the duration of each step"
-        ),
-    )
-    run.add_argument(
-        "--workers", type=positive_int, default=1, help="number of load generator processes"
-    )
-    run.add_argument(
-        "--thresholds",
-        metavar="FILE",
-        type=Path,
-        help="file of pass/fail thresholds, which determine the exit code",
-    )
-    run.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_REPORT)
-    add_options(run)
+    add_run_options(run)
+
+    search = commands.add_parser("search", help="find the highest rate that meets a latency target")
+    search.set_defaults(run=_run)
+    add_search_options(search)
+
     compare = commands.add_parser("compare", help="compare two runs")
     compare.set_defaults(run=_compare)
-    compare.add_argument("first", type=Path)
-    compare.add_argument("second", type=Path)
-    compare.add_argument("--report", metavar="DIR", type=Path, default=_DEFAULT_REPORT)
+    compare.add_argument("first", type=Path, help="report directory of the baseline")
+    compare.add_argument("second", type=Path, help="report directory of the new run")
+    compare.add_argument(
+        "--fail-on-regression",
+        metavar="PERCENT",
+        type=number(0, 1000),
+        nargs="?",
+        const=10.0,
+        help="exit with 1 if throughput or median latency is more than PERCENT worse (default: 10) "
+        "or p99 three times that, and with 2 if the runs are not comparable",
+    )
+    compare.add_argument("--report", metavar="DIR", type=Path, default=Path("dist/load-comparison"))
+
+    worker = commands.add_parser("worker", help="generate load for a run with --expect-workers")
+    worker.set_defaults(run=_work)
+    worker.add_argument(
+        "--master",
+        metavar="HOST:PORT",
+        type=address,
+        default=(LOOPBACK, MASTER_PORT),
+        help=f"address of the master (default: {LOOPBACK}:{MASTER_PORT})",
+    )
+    worker.add_argument("--users", metavar="FILE", type=Path, help="TOML file with the account")
+    worker.add_argument("--aws-profile", metavar="NAME", help="AWS profile with the credentials")
+    worker.add_argument("--stdio", action="store_true", help=argparse.SUPPRESS)
+
+    calibrate = commands.add_parser("calibrate", help="compare this harness with warp (needs root)")
+    calibrate.set_defaults(run=_calibrate)
+    calibrate.add_argument("--warp", metavar="PATH", required=True, help="MinIO's warp program")
+    calibrate.add_argument(
+        "--server-cores",
+        metavar="N",
+        type=number(0.1, 64),
+        default=0.2,
+        help="CPU limit of the temporary server (default: 0.2)",
+    )
+    calibrate.add_argument("--duration-s", metavar="N", type=positive_int, default=10)
+    calibrate.add_argument("--rounds", metavar="N", type=positive_int, default=3)
     return parser
 
 

@@ -1,8 +1,7 @@
 """Self-verifying object bodies, which let every read be compared with the original write.
 
-A body consists of a header line that identifies the write, followed by bytes from a shared random
-pool at an offset derived from the header. A body can therefore be generated and verified without
-hashing its contents.
+A body is a section of an endlessly repeated random pool, at an offset derived from the key and the
+write number. A body of any size can therefore be sent and verified without a copy in memory.
 """
 
 from __future__ import annotations
@@ -10,8 +9,17 @@ from __future__ import annotations
 import random
 import zlib
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-_POOL = random.Random(20260101).randbytes(1024 * 1024)
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+PIECE_BYTES_MAX = 1024 * 1024
+_PERIOD_BYTES = 16_777_259
+"""A prime number, so that swapped parts, stripes or blocks have different contents."""
+_POOL = random.Random(20260101).randbytes(_PERIOD_BYTES)
+_POOL += _POOL[:PIECE_BYTES_MAX]
+_VIEW = memoryview(_POOL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,26 +31,20 @@ class ObjectContent:
 
     def body(self, key: str) -> bytes:
         """Generate the body of this write for `key`."""
-        header = f"{key} {self.write} {self.size_bytes}\n".encode()
-        start = zlib.crc32(header) % len(_POOL)
-        count = -(-(self.size_bytes + start) // len(_POOL)) + 1
-        filler = memoryview(_POOL * count if count > 1 else _POOL)
-        return (header + filler[start : start + self.size_bytes])[: self.size_bytes]
+        return b"".join(self.pieces(key, 0, self.size_bytes))
 
+    def pieces(self, key: str, start: int, end: int) -> Iterator[memoryview]:
+        """Yield the bytes in [start, end), or up to the end of the body if that comes first."""
+        end = min(end, self.size_bytes)
+        for offset in range(start, end, PIECE_BYTES_MAX):
+            position = self._position(key, offset)
+            yield _VIEW[position : position + min(PIECE_BYTES_MAX, end - offset)]
 
-def difference(expected: bytes, found: bytes) -> str:
-    """Describe where two bodies first differ. Returns an empty string if they are equal."""
-    if expected == found:
-        return ""
-    offset = next(
-        (
-            index
-            for index, (expected_byte, found_byte) in enumerate(zip(expected, found, strict=False))
-            if expected_byte != found_byte
-        ),
-        min(len(expected), len(found)),
-    )
-    return (
-        f"got {len(found)} bytes and expected {len(expected)}. The first difference is at "
-        f"byte {offset}"
-    )
+    def contains(self, key: str, offset: int, piece: bytes) -> bool:
+        """Return whether the body has `piece`, of at most `PIECE_BYTES_MAX` bytes, at `offset`."""
+        return offset + len(piece) <= self.size_bytes and _POOL.startswith(
+            piece, self._position(key, offset)
+        )
+
+    def _position(self, key: str, offset: int) -> int:
+        return (zlib.crc32(f"{key} {self.write}".encode()) + offset) % _PERIOD_BYTES

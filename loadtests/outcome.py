@@ -1,22 +1,36 @@
 """Load test results and the file in which they are saved."""
 
-from __future__ import annotations
-
 import json
-from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Any
+
+import msgspec
 
 from loadtests.errors import LoadTestError
-from loadtests.recording import Operation, Recording
+from loadtests.rate_search import RateSearch
+from loadtests.recording import AUXILIARY, Operation, Recording, Stall, merged
 from loadtests.samples import Sample
 from loadtests.shapes import Step
-from loadtests.thresholds import Check
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from loadtests.thresholds import TOTAL, Check
+from rucket_platform.errors import UnreadableFile
+from rucket_platform.settings_file.text_file import read_text
 
 FORMAT_VERSION = 1
 FILE_NAME = "results.json"
+FIGURES = {
+    "requests": "requests",
+    "throughput": "/s",
+    "errors": "errors",
+    "p50_ms": "p50 ms",
+    "p95_ms": "p95 ms",
+    "p99_ms": "p99 ms",
+    "p999_ms": "p99.9 ms",
+    "max_ms": "max ms",
+    "mib_per_s": "MiB/s",
+}
+"""Maps the name of each figure in the results file to its column heading."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,11 +38,15 @@ class Outcome:
     """The results of a load test.
 
     Attributes:
-        warm_up_s: The initial period that is excluded from threshold checks.
+        warm_up_s: The initial period that is excluded from latency and throughput.
         users: The number of users over time.
         steps: The steps of the search for the saturation point (the knee).
         knee: The step at which throughput saturated.
         gone: The reason why the server was unreachable at the end. Empty if it was reachable.
+        settings: The description of the load. Empty in the results of earlier releases.
+        required: The names of the requests that the workload asks for.
+        aborted: Why the run ended early, such as a lost worker.
+        search: The trials of a rate search. The other fields then describe the best trial.
     """
 
     target: str
@@ -46,58 +64,63 @@ class Outcome:
     steps: tuple[Step, ...] = ()
     knee: Step | None = None
     gone: str = ""
+    product: str = ""
+    settings: dict[str, str] = field(default_factory=dict)
+    required: tuple[str, ...] = ()
+    wrong_features: tuple[str, ...] = ()
+    aborted: str = ""
+    search: RateSearch | None = None
 
     @property
     def measured_s(self) -> float:
         """The duration of the run, excluding the warm-up."""
         return max(0.0, self.duration_s - self.warm_up_s)
 
-    def operations(self) -> dict[str, Operation]:
-        """Return the totals by operation name, excluding warm-up and cleanup requests."""
-        totals = self.recording.totals(self.warm_up_s, self.duration_s)
-        return {name: found for name, found in totals.items() if "(cleanup)" not in name}
-
     @property
-    def passed(self) -> bool:
-        """Whether the run passed.
+    def longest_stall(self) -> Stall | None:
+        """The longest stall of any endpoint."""
+        return max(self.recording.stalls.values(), default=None)
 
-        At least one request must have succeeded, all thresholds must be met, all reads must have
-        returned the correct bytes, and the server must still be up.
-        """
-        return (
-            any(found.latency.count for found in self.operations().values())
-            and not self.gone
-            and all(check.kept for check in self.checks)
-            and not self.recording.wrong_bytes
+    def operations(self) -> dict[str, Operation]:
+        """Return the totals by operation name. Errors count even before the warm-up has ended."""
+        totals = self.recording.totals(self.warm_up_s, self.duration_s)
+        for name, early in self.recording.totals(-1, self.warm_up_s).items():
+            if name in AUXILIARY and not early.errors:
+                continue
+            counts = Operation(errors=early.errors, unmeasured=early.latency.count)
+            totals.setdefault(name, Operation()).add(counts)
+        # Earlier releases recorded their cleanup.
+        return {name: totals[name] for name in sorted(totals) if "(cleanup)" not in name}
+
+    def figures(self) -> dict[str, dict[str, Any]]:
+        """Return the figures of each operation, and of all operations under `TOTAL`."""
+        operations = self.operations()
+        operations[TOTAL] = merged(operations.values())
+        return {name: self.figures_of(found) for name, found in operations.items()}
+
+    def figures_of(self, operation: Operation) -> dict[str, Any]:
+        """Return the values of `FIGURES` for an operation or an endpoint."""
+        seconds, waits = max(self.measured_s, 1e-9), operation.waits
+        values = (
+            operation.count,
+            operation.latency.count / seconds,
+            operation.errors.total(),
+            *(waits.percentile_ms(share) for share in (0.5, 0.95, 0.99, 0.999, 1)),
+            operation.bytes_moved / seconds / 2**20,
         )
+        return dict(zip(FIGURES, values, strict=True))
 
 
-def to_json(outcome: Outcome) -> str:
+def to_json(outcome: Outcome, verdict: Mapping[str, object] | None = None) -> str:
     """Serialize a run as the contents of the results file."""
     content = {
-        **{name: getattr(outcome, name) for name in _PLAIN_FIELDS},
         "format_version": FORMAT_VERSION,
+        "verdict": verdict,
+        "figures": outcome.figures(),
+        **{entry.name: getattr(outcome, entry.name) for entry in fields(outcome)},
         "recording": outcome.recording.to_plain(),
-        "samples": [asdict(sample) for sample in outcome.samples],
-        "checks": [asdict(check) for check in outcome.checks],
-        "steps": [asdict(step) for step in outcome.steps],
-        "knee": None if outcome.knee is None else asdict(outcome.knee),
     }
-    return json.dumps(content) + "\n"
-
-
-_PLAIN_FIELDS = (
-    "target",
-    "profile",
-    "shape",
-    "started",
-    "duration_s",
-    "warm_up_s",
-    "worker_count",
-    "machine",
-    "users",
-    "gone",
-)
+    return msgspec.json.encode(content).decode() + "\n"
 
 
 def read_outcome(path: Path) -> Outcome:
@@ -108,24 +131,15 @@ def read_outcome(path: Path) -> Outcome:
     """
     file = path / FILE_NAME if path.is_dir() else path
     try:
-        content: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
+        content: dict[str, Any] = json.loads(read_text(file))
         if content["format_version"] != FORMAT_VERSION:
             raise LoadTestError(
                 f"{file} was written by another version of this test harness. Run the load test "
                 "again."
             )
-        return Outcome(
-            **{
-                name: content[name] for name in _PLAIN_FIELDS if name in content and name != "users"
-            },
-            users=tuple((float(at_s), int(count)) for at_s, count in content["users"]),
-            recording=Recording.from_plain(content["recording"]),
-            samples=tuple(Sample(**sample) for sample in content["samples"]),
-            checks=tuple(Check(**check) for check in content["checks"]),
-            steps=tuple(Step(**step) for step in content["steps"]),
-            knee=None if content["knee"] is None else Step(**content["knee"]),
-        )
-    except OSError as error:
+        content["recording"] = Recording.from_plain(content["recording"])
+        return msgspec.convert(content, Outcome)
+    except UnreadableFile as error:
         raise LoadTestError(f"there are no load test results in {path}: {error}") from error
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, msgspec.ValidationError) as error:
         raise LoadTestError(f"{file} is not a valid load test result: {error!r}") from error

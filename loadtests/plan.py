@@ -1,23 +1,19 @@
-"""The run configuration shared by the master and its workers. Does not import Locust."""
+"""The messages between the master and its workers. Does not import Locust.
+
+Locust's channel is neither authenticated nor encrypted, so no message contains credentials.
+"""
 
 from __future__ import annotations
 
-import json
-from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
 
-from rucket_platform.clients.connection import Connection
+from loadtests.workload import Workload  # noqa: TC001 - msgspec reads the annotations
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-PROFILE_NAMES = (
-    *("small", "large", "multipart", "listing", "mixed", "overwrite", "contended"),
-    *("versioned", "locked"),
-)
-"""The keys of `loadtests.users.PROFILES`."""
-VERSIONED, LOCKED = "versioned", "locked"
-"""Profile names. `VERSIONED` needs a versioned bucket, and `LOCKED` needs object lock."""
+PROTOCOL_VERSION = 1
+COMMAND, REPORT = "rucket_command", "rucket_report"
+"""The types of the custom Locust messages."""
+TUNNEL_READY = b"rucket load worker ready\n"
+"""A worker prints this line before it uses its standard streams as a tunnel to the master."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,38 +21,36 @@ class Plan:
     """The configuration that a worker receives from the master.
 
     Attributes:
-        endpoints: The endpoints, which are assigned to workers round-robin.
-        master_port: The local port on which the master listens.
-        started_at_s: The start of the run as a Unix timestamp.
+        prefix: The prefix of every key of the run.
+        concurrency: The number of users on all workers.
+        number: The number of the receiving worker, from 0.
     """
 
-    profile: str
+    workload: Workload
     endpoints: tuple[str, ...]
     s3_region: str
     bucket: str
-    master_port: int
-    started_at_s: float
-    access_key_id: str
-    secret_access_key: str = field(repr=False)
+    prefix: str
+    concurrency: int = 1
+    timeout_s: float = 30.0
     authority: str | None = None
+    worker_count: int = 1
+    number: int = 0
 
-    def connection(self, number: int) -> Connection:
-        """Return the endpoint and credentials for the worker numbered `number`."""
-        return Connection(
-            self.endpoints[number % len(self.endpoints)],
-            self.s3_region,
-            self.access_key_id,
-            self.secret_access_key,
-            authority=self.authority,
-        )
+    def share(self, total: int) -> int:
+        """Return this worker's share of `total`."""
+        return len(range(self.number, total, self.worker_count))
 
-    def to_json(self) -> str:
-        """Serialize the plan for a worker's stdin. The result contains the secret key."""
-        return json.dumps(asdict(self))
 
-    @classmethod
-    def from_json(cls, text: str) -> Plan:
-        """Parse the output of `to_json`."""
-        content = json.loads(text)
-        endpoints: Sequence[str] = content.pop("endpoints")
-        return cls(endpoints=tuple(endpoints), **content)
+@dataclass(frozen=True, slots=True)
+class Period:
+    """A measurement, which starts on receipt. The machines' clocks therefore need not agree.
+
+    Attributes:
+        duration_s: The duration, including the warm-up. Infinite if the master ends the period.
+        rate: The operations per second of all workers. If None, users send without a pause.
+    """
+
+    duration_s: float
+    warm_up_s: float = 0.0
+    rate: float | None = None

@@ -1,16 +1,22 @@
-"""Renders the report of a load test, or a comparison of two load tests."""
+"""Renders the report of a load test as HTML, JUnit and text."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import json
+import math
+from typing import TYPE_CHECKING, Any
 
-from loadtests.outcome import FILE_NAME, to_json
-from loadtests.recording import Operation
+from loadtests.outcome import FIGURES, FILE_NAME, to_json
+from loadtests.recording import merged
 from loadtests.samples import cpu_cores, gauge_values, rates
+from loadtests.thresholds import TOTAL
+from loadtests.verdict import judge
 from rucket_platform.reports.content import (
+    Band,
     Case,
     Chart,
     Facts,
+    Items,
     Report,
     Section,
     Series,
@@ -21,16 +27,18 @@ from rucket_platform.reports.content import (
 )
 from rucket_platform.reports.content import Outcome as CaseOutcome
 from rucket_platform.reports.junit import junit_xml
-from rucket_platform.reports.page import html
+from rucket_platform.reports.page import format_cell, html
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from loadtests.outcome import Outcome
+    from loadtests.rate_search import RateSearch
+    from loadtests.verdict import Judgment
     from rucket_platform.reports.content import Block
 
-_MIB = 1024 * 1024
-_PERCENTILES = (("p50", 0.50), ("p95", 0.95), ("p99", 0.99))
+_STALL_SHOWN_S = 1.0
+_PERCENTILES = (("p50", 0.50), ("p95", 0.95), ("p99", 0.99), ("max", 1))
 _MISMATCHES_SHOWN = 50
 _COLUMNS_MAX = 40
 _FSYNC = "rucket_wal_fsync_duration_seconds"
@@ -38,108 +46,99 @@ _FSYNC = "rucket_wal_fsync_duration_seconds"
 
 def report_files(outcome: Outcome) -> dict[str, str | bytes]:
     """Return the report's files by name."""
+    judgment = judge(outcome)
+    verdict = {
+        "exit_code": int(judgment.exit_code),
+        "summary": judgment.summary,
+        "problems": judgment.problems,
+        "warnings": judgment.warnings,
+    }
     return {
-        "index.html": html(_report(outcome)),
-        FILE_NAME: to_json(outcome),
-        "junit.xml": junit_xml(_cases(outcome)),
+        "index.html": html(_report(outcome, judgment)),
+        FILE_NAME: to_json(outcome, verdict),
+        "junit.xml": junit_xml(judgment.cases),
     }
 
 
-def summary(outcome: Outcome) -> str:
-    """Summarize the results in a sentence."""
-    operations = outcome.operations()
-    succeeded = sum(found.latency.count for found in operations.values())
-    failed = sum(found.errors.total() for found in operations.values())
-    missed = sum(not check.kept for check in outcome.checks)
-    text = (
-        f"{succeeded / max(outcome.measured_s, 1e-09):,.0f} operations per second, {failed:,} "
-        "errors"
-    )
-    if outcome.knee is not None:
-        knee = outcome.knee
-        text += f", saturated at {knee.users} users with {knee.throughput:,.0f} per second"
-    if outcome.checks:
-        count = len(outcome.checks)
-        text += f", {missed} of {count} thresholds missed" if missed else ", all thresholds met"
-    if outcome.recording.wrong_bytes:
-        text += f", {len(outcome.recording.wrong_bytes)} reads returned wrong bytes"
-    if outcome.gone:
-        text += f", and at the end {outcome.gone}"
-    return text + "."
+def skipped_report_files(
+    profile: str, product: str, reason: str, exit_code: int
+) -> dict[str, str | bytes]:
+    """Return the report of a workload that the server does not support."""
+    verdict = Verdict(None, reason, is_incomplete=True)
+    result = CaseOutcome.ERROR if exit_code else CaseOutcome.SKIPPED
+    plain = {"exit_code": exit_code, "summary": reason, "problems": [reason], "warnings": []}
+    return {
+        "index.html": html(Report(f"Load: {profile}", verdict, Facts((("server", product),)), ())),
+        FILE_NAME: json.dumps({"verdict": plain, "figures": {}}),
+        "junit.xml": junit_xml([Case(f"load {profile}", "the workload ran", result, 0, reason)]),
+    }
 
 
-def comparison(first: Outcome, second: Outcome) -> Report:
-    """Build a report that compares two runs of the same server or of different servers."""
-    first_operations, second_operations = first.operations(), second.operations()
-    rows = []
-    for name in sorted(first_operations.keys() & second_operations.keys()):
-        before, after = (
-            _figures(first_operations[name], first),
-            _figures(second_operations[name], second),
-        )
-        ratio = None
-        if before[1] and after[1]:
-            ratio = float(after[1]) / float(before[1])
-        rows.append((name, before[1], after[1], ratio, before[5], after[5]))
-    columns = ("operation", "first /s", "second /s", "ratio", "first p99 ms", "second p99 ms")
-    runs = (
-        (f"first: {first.target}", first_operations),
-        (f"second: {second.target}", second_operations),
-    )
-    charts: list[Block] = []
-    for label, share in _PERCENTILES:
-        names = tuple(name for name, *_ in rows)
-        charts.append(
-            Chart(
-                label,
-                "",
-                "ms",
-                tuple(
-                    Series(
-                        title,
-                        names,
-                        tuple(run[name].latency.percentile_ms(share) for name in names),
-                        SeriesStyle.BARS,
-                    )
-                    for title, run in runs
-                ),
-                height_px=260,
-            )
-        )
-    return Report(
-        title=f"Load: {first.target} and {second.target}",
-        verdict=Verdict(
-            first.passed and second.passed, f"first: {summary(first)} second: {summary(second)}"
-        ),
-        about=Facts(
-            (
-                ("first", f"{first.profile}, {first.shape}, {first.started}"),
-                ("second", f"{second.profile}, {second.shape}, {second.started}"),
-            )
-        ),
-        sections=(Section("By operation", (Table("", columns, tuple(rows)), *charts)),),
+def operations_table(outcome: Outcome) -> Table:
+    """Return the figures of each operation."""
+    return _figures_table("", "operation", outcome.figures())
+
+
+def endpoints_table(outcome: Outcome) -> Table:
+    """Return the figures and the longest stall of each endpoint."""
+    stalls = {url: stall.duration_s for url, stall in outcome.recording.stalls.items()}
+    figures = {
+        url: outcome.figures_of(found) | {"stall": stalls.get(url)}
+        for url, found in sorted(outcome.recording.by_endpoint.items())
+    }
+    return _figures_table("By endpoint", "endpoint", figures, "stall s")
+
+
+def generator_cost(outcome: Outcome) -> str:
+    """Describe the CPU time that the workers used during the measurement."""
+    cores = sum(load.cpu_s / load.elapsed_s for load in outcome.recording.workers)
+    if outcome.aborted or not cores:
+        return "The generator's CPU time is unknown."
+    rate = outcome.figures()[TOTAL]["throughput"] / cores
+    return f"The generator used {cores:.2f} cores, or one core per {rate:,.0f} requests per second."
+
+
+def table_text(table: Table) -> str:
+    """Format a table for a terminal."""
+    rows = [table.columns, *(tuple(map(format_cell, row)) for row in table.rows)]
+    first_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
+    return "\n".join(
+        "  ".join((first.ljust(first_width), *map(str.rjust, rest, widths)))
+        for first, *rest in rows
     )
 
 
-def _report(outcome: Outcome) -> Report:
-    sections = [_overview(outcome), _timeline(outcome)]
+def _figures_table(
+    title: str, subject: str, figures: dict[str, dict[str, Any]], *more: str
+) -> Table:
+    return Table(
+        title,
+        (subject, *FIGURES.values(), *more),
+        tuple((name, *found.values()) for name, found in figures.items()),
+        frozenset(number for number, found in enumerate(figures.values()) if found["errors"]),
+    )
+
+
+def _report(outcome: Outcome, judgment: Judgment) -> Report:
+    notes = {"Problems": judgment.problems, "Warnings": judgment.warnings}
+    sections = [Section(title, (Items(items),)) for title, items in notes.items() if items]
     if outcome.steps:
-        sections.insert(0, _knee(outcome))
-    sections += [_histograms(outcome), _errors(outcome)]
+        sections.append(_knee(outcome))
+    if outcome.search:
+        sections.append(_search(outcome.search))
+    sections += [_overview(outcome), _timeline(outcome), _histograms(outcome), _errors(outcome)]
+    sections.append(_generator(outcome))
     if outcome.samples:
         sections.append(_server(outcome))
     return Report(
         title=f"Load on {outcome.target}: {outcome.profile}, {outcome.shape}",
-        verdict=Verdict(outcome.passed, summary(outcome)),
+        verdict=judgment.verdict,
         about=Facts(
             (
+                ("server", outcome.product),
                 ("started", outcome.started),
-                (
-                    "took",
-                    f"{outcome.duration_s:.0f} s, warm-up {outcome.warm_up_s:.0f} s",
-                ),
-                ("users", max((count for _, count in outcome.users), default=0)),
-                ("worker processes", outcome.worker_count),
+                ("took", f"{outcome.duration_s:.0f} s, warm-up {outcome.warm_up_s:.0f} s"),
+                *outcome.settings.items(),
                 ("client machine", outcome.machine),
             )
         ),
@@ -147,29 +146,15 @@ def _report(outcome: Outcome) -> Report:
     )
 
 
-def _figures(operation: Operation, outcome: Outcome) -> tuple[float | int | None, ...]:
-    seconds = max(outcome.measured_s, 1e-9)
-    latency = operation.latency
-    return (
-        operation.count,
-        latency.count / seconds,
-        operation.errors.total(),
-        *(latency.percentile_ms(share) for _, share in _PERCENTILES),
-        operation.bytes_moved / seconds / _MIB,
-    )
-
-
 def _overview(outcome: Outcome) -> Section:
-    operations = outcome.operations()
-    table = Table(
-        "",
-        ("operation", "requests", "/s", "errors", "p50 ms", "p95 ms", "p99 ms", "MiB/s"),
-        tuple((name, *_figures(found, outcome)) for name, found in operations.items()),
-        frozenset(
-            number for number, found in enumerate(operations.values()) if found.errors.total()
-        ),
-    )
-    blocks: list[Block] = [table]
+    recording = outcome.recording
+    blocks: list[Block] = [operations_table(outcome), endpoints_table(outcome)]
+    if first_bytes := tuple(
+        (name, *(found.percentile_ms(share) for share in (0.5, 0.99, 0.999, 1)))
+        for name, found in sorted(recording.first_byte.items())
+    ):
+        columns = ("operation", "p50 ms", "p99 ms", "p99.9 ms", "max ms")
+        blocks.append(Table("Time to first byte", columns, first_bytes))
     if outcome.checks:
         rows = tuple(
             (check.operation, check.what, check.limit, check.measured, check.kept)
@@ -178,33 +163,70 @@ def _overview(outcome: Outcome) -> Section:
         failed = frozenset(n for n, check in enumerate(outcome.checks) if not check.kept)
         columns = ("operation", "threshold", "limit", "measured", "passed")
         blocks.append(Table("Thresholds", columns, rows, failed))
-    if mismatches := outcome.recording.wrong_bytes:
+    if mismatches := recording.wrong_bytes:
         shown = tuple((text,) for text in mismatches[:_MISMATCHES_SHOWN])
         failed = frozenset(range(len(shown)))
-        blocks.append(Table("Wrong bytes", ("mismatch",), shown, failed))
-    else:
-        blocks.append(Text("Every read was compared with the written data, and all bytes matched."))
+        blocks.append(Table("Wrong data", ("mismatch",), shown, failed, is_long=True))
+    elif count := recording.verified_reads:
+        blocks.append(
+            Text(f"{count:,} reads were compared with their writes, and all bytes matched.")
+        )
     return Section("Operations", tuple(blocks))
 
 
+def _search(search: RateSearch) -> Section:
+    trials, label = search.trials, f"p{search.percentile} ms"
+    series = [
+        Series(
+            name,
+            tuple(trial.rate for trial in trials if bool(trial.problem) == is_failure),
+            tuple(trial.latency_ms for trial in trials if bool(trial.problem) == is_failure),
+            SeriesStyle.POINTS,
+            is_failure=is_failure,
+        )
+        for name, is_failure in (("passed", False), ("failed", True))
+    ]
+    series.append(
+        Series("target", (0, max(trial.rate for trial in trials)), (search.latency_ms,) * 2)
+    )
+    chart = Chart(
+        "Latency by rate", "operations per second", label, tuple(series), is_y_logarithmic=True
+    )
+    table = Table(
+        "",
+        ("rate", "succeeded /s", label, "result"),
+        tuple((t.rate, t.throughput, t.latency_ms, t.problem or "passed") for t in trials),
+        frozenset(number for number, trial in enumerate(trials) if trial.problem),
+    )
+    note = Text("The following sections show the best trial, or the last trial of a failed search.")
+    return Section("Rate search", (chart, table, note))
+
+
+def _generator(outcome: Outcome) -> Section:
+    rows = tuple(
+        (number, 100 * load.cpu_s / load.elapsed_s, 100 * load.waiting_s / load.elapsed_s)
+        for number, load in enumerate(outcome.recording.workers, 1)
+    )
+    columns = ("worker", "CPU, % of a core", "waiting for a core, %")
+    return Section("The load generator", (Text(generator_cost(outcome)), Table("", columns, rows)))
+
+
 def _timeline(outcome: Outcome) -> Section:
-    seconds = tuple(s for s in outcome.recording.seconds if 0 <= s < outcome.duration_s)
-    by_second = []
-    for second in seconds:
-        merged = Operation()
-        for name, found in outcome.recording.by_second.get(second, {}).items():
-            if "(cleanup)" not in name:
-                merged.add(found)
-        by_second.append(merged)
+    seconds = range(math.ceil(outcome.duration_s))
+    by_second = [merged(outcome.recording.by_second.get(second, {}).values()) for second in seconds]
+    bands: tuple[Band, ...] = ()
+    if (stall := outcome.longest_stall) and stall.duration_s >= _STALL_SHOWN_S:
+        bands = (Band("longest stall", stall.start_s, stall.start_s + stall.duration_s),)
     axis = tuple(float(second) for second in seconds)
     latency = Chart(
         "Latency of all operations",
         "seconds",
         "ms",
         tuple(
-            Series(label, axis, tuple(totals.latency.percentile_ms(share) for totals in by_second))
+            Series(label, axis, tuple(totals.waits.percentile_ms(share) for totals in by_second))
             for label, share in _PERCENTILES
         ),
+        bands,
         is_y_logarithmic=True,
     )
     throughput = Chart(
@@ -213,8 +235,14 @@ def _timeline(outcome: Outcome) -> Section:
         "per second",
         (
             Series("succeeded", axis, tuple(float(totals.latency.count) for totals in by_second)),
-            Series("failed", axis, tuple(float(totals.errors.total()) for totals in by_second)),
+            Series(
+                "failed",
+                axis,
+                tuple(float(totals.errors.total()) for totals in by_second),
+                is_failure=True,
+            ),
         ),
+        bands,
     )
     users = Chart(
         "Users",
@@ -256,7 +284,7 @@ def _knee(outcome: Outcome) -> Section:
 def _histograms(outcome: Outcome) -> Section:
     charts = []
     for name, found in outcome.operations().items():
-        columns = found.latency.columns(_COLUMNS_MAX)
+        columns = found.waits.columns(_COLUMNS_MAX)
         charts.append(
             Chart(
                 name,
@@ -324,38 +352,3 @@ def _sample_chart(title: str, unit: str, points: Sequence[tuple[float, float]]) 
         return None
     series = Series(title, tuple(at_s for at_s, _ in points), tuple(value for _, value in points))
     return Chart(title, "seconds", unit, (series,), height_px=220)
-
-
-def _cases(outcome: Outcome) -> list[Case]:
-    suite = f"load {outcome.profile}"
-    cases = [
-        Case(
-            suite,
-            f"{check.operation} {check.what} {check.limit:g}",
-            CaseOutcome.PASSED if check.kept else CaseOutcome.FAILED,
-            outcome.duration_s,
-            "" if check.kept else f"measured {check.measured}",
-        )
-        for check in outcome.checks
-    ]
-    cases.append(
-        Case(
-            suite,
-            "the server is still running",
-            CaseOutcome.FAILED if outcome.gone else CaseOutcome.PASSED,
-            outcome.duration_s,
-            outcome.gone,
-        )
-    )
-    mismatches = outcome.recording.wrong_bytes
-    cases.append(
-        Case(
-            suite,
-            "all data is correct",
-            CaseOutcome.FAILED if mismatches else CaseOutcome.PASSED,
-            outcome.duration_s,
-            f"{len(mismatches)} reads returned wrong bytes" if mismatches else "",
-            "\n".join(mismatches[:_MISMATCHES_SHOWN]),
-        )
-    )
-    return cases

@@ -14,7 +14,7 @@ import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
 _INTERVAL_S = 1.0
 _TIMEOUT_S = 2.0
@@ -33,7 +33,7 @@ class Sample:
 
     at_s: float
     cpu_s: float | None
-    metrics: Mapping[str, float]
+    metrics: dict[str, float]
 
 
 class Sampler(threading.Thread):

@@ -24,6 +24,10 @@ class Shape(Protocol):
     """Defines the number of users over the course of a run."""
 
     @property
+    def duration_s(self) -> float:
+        """The duration of the run. Infinite if it depends on the results."""
+
+    @property
     def warm_up_s(self) -> float:
         """The initial period that is excluded from threshold checks."""
 
@@ -44,11 +48,17 @@ class ShapeName(StrEnum):
     KNEE = "knee"
 
 
-_WARM_UP_SHARE = 0.1
+_WARM_UP_DIVISOR = 10
 _WARM_UP_S_MAX = 10.0
 _SPIKE_FACTOR = 5
+_CONFIRMING_GROWTH = 1.2
 _SOAK_MIN_S = 3600
 _STEP_MIN_S = 5
+
+
+def _warm_up_s(duration_s: float) -> float:
+    """Return a whole number of seconds, because requests are recorded by second."""
+    return min(_WARM_UP_S_MAX, math.ceil(duration_s / _WARM_UP_DIVISOR), duration_s - 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +71,7 @@ class Steady:
     @property
     def warm_up_s(self) -> float:
         """The warm-up period: a tenth of the run, up to ten seconds."""
-        return min(_WARM_UP_S_MAX, self.duration_s * _WARM_UP_SHARE)
+        return _warm_up_s(self.duration_s)
 
     def users_at(self, run_time_s: float) -> int | None:
         """Return the constant user count until the run ends."""
@@ -103,7 +113,7 @@ class Spike:
     @property
     def warm_up_s(self) -> float:
         """The warm-up period: a tenth of the run, up to ten seconds."""
-        return min(_WARM_UP_S_MAX, self.duration_s * _WARM_UP_SHARE)
+        return _warm_up_s(self.duration_s)
 
     def users_at(self, run_time_s: float) -> int | None:
         """Return the spike's user count in the middle third, and the base count otherwise."""
@@ -144,17 +154,26 @@ class Knee:
     _is_over: bool = False
 
     @property
+    def duration_s(self) -> float:
+        """The duration is not known in advance."""
+        return math.inf
+
+    @property
     def warm_up_s(self) -> float:
         """The run has no overall warm-up, because each step has a separate warm-up."""
         return 0.0
 
     @property
     def knee(self) -> Step | None:
-        """The saturation point: the first step within `gain_min` of the highest throughput."""
-        if not self.steps:
+        """The saturation point: the first step within `gain_min` of the highest throughput.
+
+        None unless a step with clearly more users showed that the throughput had stopped growing.
+        """
+        best = max((step.throughput for step in self.steps), default=0)
+        if not best:
             return None
-        best = max(step.throughput for step in self.steps)
-        return next(step for step in self.steps if step.throughput * (1 + self.gain_min) >= best)
+        found = next(step for step in self.steps if step.throughput * (1 + self.gain_min) >= best)
+        return found if self.steps[-1].users >= found.users * _CONFIRMING_GROWTH else None
 
     def users_at(self, run_time_s: float) -> int | None:
         """Return the user count of the current step, advancing to the next step when due."""

@@ -1,4 +1,4 @@
-"""Runs the Locust master in this process and the workers in child processes.
+"""Runs the Locust master in this process, and leads the workers through the phases of a run.
 
 Importing Locust monkey-patches the standard library for greenlets. Import this module only in a
 command that runs a load test, and before opening any connection.
@@ -6,49 +6,48 @@ command that runs a load test, and before opening any connection.
 
 from __future__ import annotations
 
+import logging
 import math
-import subprocess
-import sys
+import socket
 import time
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 import gevent
-from locust import LoadTestShape
+from locust import runners
 from locust.env import Environment
 
 from loadtests.errors import LoadTestError
-from loadtests.plan import Plan
-from loadtests.recording import Recording
+from loadtests.plan import COMMAND, PROTOCOL_VERSION, REPORT, Period
+from loadtests.recording import Recording, merged
 from loadtests.shapes import REPORT_LAG_S
-from loadtests.users import PROFILES
-from loadtests.worker_context import MESSAGE_KEY
-from rucket_platform.child_process import child_process
-from rucket_platform.substrates.ports import find_free
+from loadtests.worker import LoadUser
+from loadtests.worker_processes import started_workers
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from locust.runners import MasterRunner
-
+    from loadtests.plan import Plan
     from loadtests.shapes import Shape
-    from rucket_platform.targets.target import Target
+    from loadtests.worker_processes import Placement, WorkerProcess
+    from rucket_platform.targets.target import Account
 
-_HOST = "127.0.0.1"
-_WORKER_START_TIMEOUT_S = 60.0
-_SPAWN_PER_S = 100
-_POLL_S = 0.2
+_JOIN_TIMEOUT_S = 300.0
+_SILENCE_S_MAX = 15.0
+_POLL_S = 0.05
+_QUIT_S = 0.5
 _LOOK_BACK_S = 3
-_STOP_TIMEOUT_S = 30
+_STOP_TIMEOUT_S = 3600
+"""Users that a shape removes may finish their requests, which have their own timeout."""
 
 
 @dataclass(slots=True)
 class SwarmResult:
-    """The raw results of a run.
+    """The raw results of a measurement.
 
     Attributes:
-        start_s: The time at which the first user started, on the monotonic clock.
+        start_s: The start of the measurement on the monotonic clock.
     """
 
     recording: Recording
@@ -57,163 +56,176 @@ class SwarmResult:
     duration_s: float
 
 
-def run_swarm(
-    target: Target,
-    *,
-    bucket: str,
-    profile: str,
-    shape: Shape,
-    worker_count: int,
-    show_status: Callable[[str], None],
-) -> SwarmResult:
-    """Run a load test to completion. `shape` sets the number of simulated users over time.
+@dataclass(slots=True)
+class _WorkerState:
+    heard_s: float = 0.0
+    reports: int = 0
+    completed: int = 0
+    preloaded: int = 0
 
-    Raises:
-        LoadTestError: The workers did not start, or a worker exited during the run.
+
+class Swarm:
+    """Commands the workers. A phase is complete only when every worker has confirmed it.
+
+    Attributes:
+        problem: Why the run cannot continue, such as a lost worker. Every phase then ends at once.
     """
-    (port,) = find_free(_HOST, 1)
-    environment = Environment(user_classes=[PROFILES[profile]], stop_timeout=_STOP_TIMEOUT_S)
-    recording = Recording()
 
-    @environment.events.worker_report.add_listener  # type: ignore[untyped-decorator]
-    def on_worker_report(client_id: str, data: dict[str, Any]) -> None:
-        del client_id
-        if MESSAGE_KEY in data:
-            recording.add(Recording.from_plain(data[MESSAGE_KEY]))
-
-    runner = environment.create_master_runner(_HOST, port)
-    account = target.accounts[0]
-    plan = Plan(
-        profile=profile,
-        endpoints=target.endpoints,
-        s3_region=target.s3_region,
-        bucket=bucket,
-        master_port=port,
-        started_at_s=time.time(),
-        access_key_id=account.access_key_id,
-        secret_access_key=account.secret_access_key,
-        authority=target.authority,
-    )
-    with _workers(plan, worker_count) as workers:
-        _wait_for_workers(runner, workers, worker_count)
-        run = _ShapeDriver(runner, environment, shape, recording, workers)
-        try:
-            return run.execute(plan.started_at_s, show_status)
-        finally:
-            runner.quit()
-
-
-class _ShapeDriver:
-    """Runs a load test, adjusting the number of users to follow the load shape."""
-
-    def __init__(
-        self,
-        runner: MasterRunner,
-        environment: Environment,
-        shape: Shape,
-        recording: Recording,
-        workers: list[subprocess.Popen[bytes]],
-    ) -> None:
+    def __init__(self, runner: runners.MasterRunner, worker_count: int) -> None:
+        self.problem = ""
+        self.processes: list[WorkerProcess] = []
         self._runner = runner
-        self._environment = environment
-        self._shape = shape
-        self._recording = recording
-        self._workers = workers
+        self._worker_count = worker_count
+        self._workers: dict[str, _WorkerState] = {}
+        self._commands = 0
+        self._recording = Recording()
+        self._error_count = 0
+        runner.register_message(REPORT, self._on_report)
 
-    def execute(self, started_at_s: float, show_status: Callable[[str], None]) -> SwarmResult:
-        start_s = time.monotonic()
-        # Workers count seconds from the plan's start, but the report counts from the first user.
-        offset_s = time.time() - started_at_s
-        adaptor = _Adaptor(self._shape, start_s)
-        self._environment.shape_class = adaptor
-        adaptor.runner = self._runner
-        self._runner.start_shape()
-        users: list[tuple[float, int]] = []
+    def preload(self, plan: Plan, show_status: Callable[[str], None]) -> Recording:
+        """Wait for the workers and write the initial objects. Returns the failed requests.
 
-        def throughput(first_s: int, last_s: int) -> float:
-            found = self._recording.totals(offset_s + first_s, offset_s + last_s)
-            return sum(operation.latency.count for operation in found.values()) / (last_s - first_s)
+        Raises:
+            LoadTestError: A worker is missing or could not write its objects.
+        """
+        deadline_s = time.monotonic() + _JOIN_TIMEOUT_S
+        while len(self._workers) < self._worker_count and self._poll():
+            status = f"{len(self._workers)} of {self._worker_count} workers connected"
+            show_status(status)
+            if time.monotonic() > deadline_s:
+                self.problem = f"only {status} within {_JOIN_TIMEOUT_S:g} s"
+        if not self.problem:
+            self._commands += 1
+            for number, name in enumerate(self._workers):
+                argument = asdict(replace(plan, number=number))
+                self._runner.send_message(COMMAND, {"name": "preload", "argument": argument}, name)
+        while self._is_busy():
+            count = sum(worker.preloaded for worker in self._workers.values())
+            show_status(f"{count:,} of {plan.workload.objects:,} objects")
+        if self.problem:
+            raise LoadTestError(self.problem)
+        return self._finish_phase()
 
-        while not adaptor.is_over:
-            gevent.sleep(_POLL_S)
-            self._check_workers()
-            run_time_s = time.monotonic() - start_s
-            users.append((round(run_time_s, 1), self._runner.user_count))
-            until_s = math.floor(run_time_s - REPORT_LAG_S)
-            recent_rate = throughput(until_s - _LOOK_BACK_S, until_s)
-            errors = self._recording.error_count
-            self._shape.observe(throughput)
-            show_status(f"{self._runner.user_count} users, {recent_rate:,.0f}/s, {errors} errors")
-        duration_s = time.monotonic() - start_s
-        self._runner.stop()
-        gevent.sleep(2 * _POLL_S)
-        return SwarmResult(_shifted(self._recording, offset_s), users, start_s, duration_s)
+    def measure(
+        self, shape: Shape, rate: float | None, show_status: Callable[[str], None]
+    ) -> SwarmResult:
+        """Generate load. `shape` sets the number of simulated users over time."""
+        initial_users = shape.users_at(0) or 1
+        self._set_users(initial_users)
+        deadline_s = time.monotonic() + _JOIN_TIMEOUT_S
+        while self._runner.user_count != initial_users and self._poll():
+            if time.monotonic() > deadline_s:
+                self.problem = f"only {self._runner.user_count} of {initial_users} users started"
+        self.command("measure", asdict(Period(shape.duration_s, shape.warm_up_s, rate)))
+        start_s, self._error_count = time.monotonic(), 0
+        users = [(0.0, initial_users)]
+        shape.observe(self._recording.throughput)
+        while self._poll() and (count := shape.users_at(at_s := time.monotonic() - start_s)):
+            if count != users[-1][1]:
+                self._set_users(count)
+                users.append((round(at_s, 1), count))
+            until_s = max(1, math.floor(at_s - REPORT_LAG_S))
+            recent = self._recording.throughput(max(0, until_s - _LOOK_BACK_S), until_s)
+            show_status(f"{count} users, {recent:,.0f}/s, {self._error_count} errors")
+        duration_s = min(shape.duration_s, math.ceil(time.monotonic() - start_s + _QUIT_S))
+        self.command("end", duration_s)
+        users.append((float(duration_s), users[-1][1]))
+        show_status("waiting for unfinished requests")
+        return SwarmResult(self._finish_phase(), users, start_s, duration_s)
 
-    def _check_workers(self) -> None:
-        for worker in self._workers:
-            if worker.poll() is not None:
-                raise LoadTestError(
-                    f"a worker exited with code {worker.returncode} in the middle of the run"
-                )
+    def read_back(self) -> Recording:
+        """Verify a sample of the objects, and return the findings."""
+        if not self.problem:
+            self.command("read back")
+        return self._finish_phase()
+
+    def command(self, name: str, argument: object = None) -> None:
+        """Send a command to all workers."""
+        self._commands += 1
+        self._runner.send_message(COMMAND, {"name": name, "argument": argument})
+
+    def _set_users(self, count: int) -> None:
+        # Locust swallows Ctrl-C during this call, unless the call runs in another greenlet.
+        spawn_rate = max(count, self._runner.target_user_count)
+        gevent.spawn(self._runner.start, count, spawn_rate).get()
+
+    def _finish_phase(self) -> Recording:
+        while self._is_busy():
+            pass
+        recording, self._recording = self._recording, Recording()
+        return recording
+
+    def _is_busy(self) -> bool:
+        workers = self._workers.values()
+        return self._poll() and any(worker.completed < self._commands for worker in workers)
+
+    def _poll(self) -> bool:
+        """Wait for a moment, and return whether the run can continue."""
+        gevent.sleep(_POLL_S)
+        for child in self.processes:
+            if (code := child.process.poll()) is not None:
+                self._fail(f"lost worker: {child} exited with code {code}")
+        for name, worker in self._workers.items():
+            if time.monotonic() - worker.heard_s > _SILENCE_S_MAX:
+                self._fail(f"lost worker: {_label(name)} sent nothing for {_SILENCE_S_MAX:g} s")
+        return not self.problem
+
+    def _on_report(self, msg: Any, **_: object) -> None:
+        report, label = msg.data, _label(msg.node_id)
+        if report.get("protocol") != PROTOCOL_VERSION:
+            self._fail(f"{label} runs another version of Rucket. Install the master's version")
+            return
+        worker = self._workers.setdefault(msg.node_id, _WorkerState())
+        if len(self._workers) > self._worker_count:
+            self._fail(f"{label} connected, but the run expects only {self._worker_count}")
+        if report["number"] != worker.reports:
+            self._fail(f"lost worker: some results of {label} did not arrive")
+        if report["error"]:
+            self._fail(f"{label}: {report['error']}")
+        if report["recording"] is not None:
+            recording = Recording.from_plain(report["recording"])
+            self._error_count += merged(recording.totals().values()).errors.total()
+            self._recording.add(recording)
+        self._workers[msg.node_id] = _WorkerState(
+            time.monotonic(), worker.reports + 1, report["completed"], report["preloaded"]
+        )
+
+    def _fail(self, problem: str) -> None:
+        self.problem = self.problem or problem
 
 
-class _Adaptor(LoadTestShape):
-    """Adapts a `Shape` to Locust's `LoadTestShape` interface."""
-
-    def __init__(self, shape: Shape, start_s: float) -> None:
-        super().__init__()  # type: ignore[no-untyped-call]
-        self._shape = shape
-        self._start_s = start_s
-        self.is_over = False
-
-    def tick(self) -> tuple[int, float] | None:
-        users = self._shape.users_at(time.monotonic() - self._start_s)
-        if users is None:
-            self.is_over = True
-            return None
-        return users, _SPAWN_PER_S
-
-
-def _shifted(recording: Recording, offset_s: float) -> Recording:
-    """Shift a recording so that second 0 is when the first user started."""
-    shift = int(offset_s)
-    return Recording(
-        {second - shift: found for second, found in recording.by_second.items()},
-        recording.wrong_bytes,
-    )
+def _label(client_id: str) -> str:
+    return f"a worker on {client_id.rpartition('_')[0]}"
 
 
 @contextmanager
-def _workers(plan: Plan, count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
-    with ExitStack() as stack:
-        workers = []
-        for number in range(count):
-            command = [sys.executable, "-m", "loadtests.worker", str(number)]
-            worker = stack.enter_context(
-                child_process(command, _stop, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
-            )
-            workers.append(worker)
-            assert worker.stdin is not None
-            worker.stdin.write(plan.to_json().encode())
-            worker.stdin.close()
-        yield workers
+def running_swarm(placement: Placement, account: Account) -> Iterator[Swarm]:
+    """Start the master and the workers, and stop them on exit.
 
-
-def _stop(worker: subprocess.Popen[bytes]) -> None:
-    worker.terminate()
+    Raises:
+        LoadTestError: The master cannot listen, or a worker did not start.
+    """
+    logging.getLogger().setLevel(logging.ERROR)
+    # Locust must not move a slow worker's users to other workers before the run fails.
+    runners.HEARTBEAT_LIVENESS = int(4 * _SILENCE_S_MAX)
+    host, port = placement.listen
     try:
-        worker.wait(_STOP_TIMEOUT_S)
-    except subprocess.TimeoutExpired:
-        worker.kill()
-
-
-def _wait_for_workers(
-    runner: MasterRunner, workers: list[subprocess.Popen[bytes]], worker_count: int
-) -> None:
-    deadline_s = time.monotonic() + _WORKER_START_TIMEOUT_S
-    while len(runner.clients.ready) < worker_count:
-        if any(worker.poll() is not None for worker in workers):
-            raise LoadTestError("a worker exited before the run began")
-        if time.monotonic() > deadline_s:
-            raise LoadTestError(f"workers did not start within {_WORKER_START_TIMEOUT_S:.0f} s")
-        gevent.sleep(_POLL_S)
+        # Locust exits with code 1 if it cannot listen, which would look like a failed check.
+        socket.create_server((host, port)).close()
+    except OSError as error:
+        raise LoadTestError(
+            f"cannot listen on {host}:{port}: {error.strerror}. Choose another --listen address."
+        ) from error
+    environment = Environment(user_classes=[LoadUser], stop_timeout=_STOP_TIMEOUT_S)
+    runner = environment.create_master_runner(socket.gethostbyname(host), port)
+    swarm = Swarm(runner, placement.count)
+    try:
+        with started_workers(placement, account, runner.server.port) as processes:
+            swarm.processes = processes
+            yield swarm
+    finally:
+        swarm.command("quit")
+        # Remote workers must stop writing before the cleanup begins.
+        gevent.sleep(_QUIT_S if placement.expected or placement.hosts else 0)
+        runner.greenlet.kill()
+        runner.server.close(linger=0)  # type: ignore[no-untyped-call]

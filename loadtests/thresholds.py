@@ -3,11 +3,14 @@
     [total]                  # all operations together
     throughput_min = 500     # successful requests per second
     error_share_max = 0.001
+    stall_s_max = 2
 
     [operations.GetObject]   # any of these limits, for any operation
     p50_ms_max = 20
     p95_ms_max = 50
     p99_ms_max = 100
+    p999_ms_max = 200
+    latency_ms_max = 1000
     error_share_max = 0
     throughput_min = 100
 
@@ -17,19 +20,21 @@ that returns wrong bytes always fails the run.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING, Any
 
 from loadtests.errors import LoadTestError
-from loadtests.recording import Operation
+from loadtests.recording import AUXILIARY, Operation, merged
 from rucket_platform.errors import UnreadableFile
 from rucket_platform.settings_file.text_file import read_toml
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
     from pathlib import Path
 
 TOTAL = "total"
+STALL_S_DEFAULT = 5.0
+PERCENTILES = {"50": 0.50, "95": 0.95, "99": 0.99, "99.9": 0.999}
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +46,9 @@ class Limits:
     p99_ms_max: float | None = None
     error_share_max: float | None = None
     throughput_min: float | None = None
+    p999_ms_max: float | None = None
+    latency_ms_max: float | None = None
+    stall_s_max: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +60,16 @@ class Check:
     limit: float
     measured: float | None
     kept: bool
+
+    def __str__(self) -> str:
+        measured = "nothing" if self.measured is None else f"{self.measured:.4g}"
+        subject = "all operations" if self.operation == TOTAL else self.operation
+        return f"{subject}: {self.what} {self.limit:g}, measured {measured}"
+
+
+def percentile_limit(percentile: str) -> str:
+    """Return the name of the limit for a key of `PERCENTILES`."""
+    return f"p{percentile.replace('.', '')}_ms_max"
 
 
 def read_thresholds(path: Path) -> dict[str, Limits]:
@@ -69,12 +87,14 @@ def read_thresholds(path: Path) -> dict[str, Limits]:
             f"{path} contains the unsupported table {unknown[0]}. Use only the `total` and "
             "`operations` tables."
         )
+    if not isinstance(content.get("operations", {}), dict):
+        raise LoadTestError(f"{path}: operations is not a table")
     found = {
         name: _limits(path, name, body) for name, body in content.get("operations", {}).items()
     }
     if TOTAL in content:
         found[TOTAL] = _limits(path, TOTAL, content[TOTAL])
-    if not found:
+    if all(limits == Limits() for limits in found.values()):
         raise LoadTestError(f"{path} has no thresholds")
     return found
 
@@ -89,33 +109,60 @@ def _limits(path: Path, name: str, body: Any) -> Limits:
             f"{', '.join(known)}"
         )
     for key, value in body.items():
-        if isinstance(value, bool) or not isinstance(value, int | float) or value < 0:
+        if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
             raise LoadTestError(f"{path}: the threshold {name}.{key} must be a non-negative number")
+    if "stall_s_max" in body and name != TOTAL:
+        raise LoadTestError(f"{path}: move stall_s_max from {name} to the `total` table")
+    if body.get("error_share_max", 0) > 1:
+        raise LoadTestError(f"{path}: {name}.error_share_max must be at most 1. Write 0.05 for 5%.")
     return Limits(**body)
 
 
+def with_defaults(thresholds: Mapping[str, Limits], names: Collection[str]) -> dict[str, Limits]:
+    """Limit stalls, and allow no errors for the operations in `names` that have no error limit."""
+    found = {TOTAL: Limits(), **thresholds}
+    if found[TOTAL].stall_s_max is None:
+        found[TOTAL] = replace(found[TOTAL], stall_s_max=STALL_S_DEFAULT)
+    limited = {name for name, limits in found.items() if limits.error_share_max is not None}
+    if TOTAL not in limited:
+        for name in sorted(set(names) - limited) if limited else [TOTAL]:
+            found[name] = replace(found.get(name, Limits()), error_share_max=0)
+    # These requests have their own check, so that a long preload cannot dilute the run's errors.
+    for name in sorted(set(AUXILIARY).intersection(names)):
+        found.setdefault(name, Limits(error_share_max=found[TOTAL].error_share_max))
+    return found
+
+
 def check_thresholds(
-    thresholds: Mapping[str, Limits], operations: Mapping[str, Operation], duration_s: float
+    thresholds: Mapping[str, Limits],
+    operations: Mapping[str, Operation],
+    duration_s: float,
+    stall_s: float | None = None,
 ) -> list[Check]:
     """Check every limit against the operations measured over `duration_s` seconds."""
-    total = Operation()
-    for operation in operations.values():
-        total.add(operation)
+    total = merged(found for name, found in operations.items() if name not in AUXILIARY)
     checks = []
     for name, limits in thresholds.items():
         operation = total if name == TOTAL else operations.get(name, Operation())
-        checks += _checks(name, limits, operation, duration_s)
+        checks += _checks(name, limits, operation, duration_s, stall_s)
     return checks
 
 
-def _checks(name: str, limits: Limits, operation: Operation, duration_s: float) -> list[Check]:
-    latency = operation.latency
+def _checks(
+    name: str, limits: Limits, operation: Operation, duration_s: float, stall_s: float | None
+) -> list[Check]:
+    waits = operation.waits
     share = operation.errors.total() / operation.count if operation.count else None
-    throughput = latency.count / duration_s if duration_s > 0 else None
+    throughput = (
+        operation.latency.count / duration_s if duration_s > 0 and operation.count else None
+    )
     measured = {
-        "p50_ms_max": latency.percentile_ms(0.50),
-        "p95_ms_max": latency.percentile_ms(0.95),
-        "p99_ms_max": latency.percentile_ms(0.99),
+        **{
+            percentile_limit(label): waits.percentile_ms(rank)
+            for label, rank in PERCENTILES.items()
+        },
+        "latency_ms_max": waits.percentile_ms(1),
+        "stall_s_max": stall_s,
         "error_share_max": share,
         "throughput_min": throughput,
     }

@@ -1,79 +1,151 @@
-"""A worker process that simulates users.
+"""A Locust worker that runs the master's commands and reports the results.
 
-It is started as `python -m loadtests.worker NUMBER` and reads its plan from stdin.
+Importing Locust monkey-patches the standard library, so only load test processes may import this
+module. The master starts local workers as `python -m loadtests.worker`.
 """
 
 from __future__ import annotations
 
+from locust import User, runners, task  # isort: skip
+
+import gc
+import itertools
+import logging
+import resource
+import socket
 import sys
-import time
-from typing import Any
+import traceback
+from contextlib import suppress
+from typing import Any, ClassVar
 
 import gevent
-from locust import runners
+import msgspec
+from gevent.event import Event
+from gevent.fileobject import FileObjectPosix
 from locust.env import Environment
 
-from loadtests.client import S3Error
-from loadtests.plan import Plan
+from loadtests.errors import LoadTestError
+from loadtests.generator.engine import Engine
+from loadtests.generator.users import WorkerContext
+from loadtests.plan import COMMAND, PROTOCOL_VERSION, REPORT, TUNNEL_READY, Period, Plan
 from loadtests.shapes import REPORT_LAG_S
-from loadtests.users import PROFILES, S3User, WrongBytesError
-from loadtests.worker_context import MESSAGE_KEY, WRONG_BYTES, WorkerContext
-
-OUTSIDE_REQUESTS = "(outside requests)"
-"""The operation name for errors raised by a simulated user between requests."""
+from loadtests.tunnel import LOOPBACK, relay
+from rucket_platform.targets.target import Account
 
 
-def main() -> None:
-    """Run simulated users until the master stops the worker or disappears."""
-    plan = Plan.from_json(sys.stdin.read())
-    number = int(sys.argv[1])
-    context = WorkerContext(plan.connection(number), plan.bucket, plan.started_at_s)
-    S3User.work = context
-    environment = Environment(user_classes=[PROFILES[plan.profile]])
+class LoadUser(User):
+    """A Locust user, which has at most one request in flight."""
 
-    register_listeners(environment, context)
-    # The knee search depends on worker reports, and Locust's default of three seconds is too slow.
-    runners.WORKER_REPORT_INTERVAL = REPORT_LAG_S / 2
-    runner = environment.create_worker_runner("127.0.0.1", plan.master_port)
-    runner.greenlet.join()
+    engine: ClassVar[Engine]
+
+    @task
+    def serve(self) -> None:
+        """Perform operations for a short time."""
+        self.engine.serve()
 
 
-def register_listeners(environment: Environment, context: WorkerContext) -> None:
-    """Register listeners that record the users' requests and report them to the master."""
+class _Worker:
+    """Runs each command in its own greenlet, and counts the completed commands in its reports."""
 
-    def current_second() -> int:
-        return int(time.time() - context.started_at_s)
+    def __init__(self, account: Account, host: str, port: int) -> None:
+        self.is_over = Event()
+        self._account = account
+        self._engine: Engine | None = None
+        self._report_numbers = itertools.count()
+        self._completed = 0
+        self._error = ""
+        environment = Environment(user_classes=[LoadUser])
+        environment.events.user_error.add_listener(self._on_error)  # type: ignore[no-untyped-call]
+        self.runner = environment.create_worker_runner(host, port)
+        self.runner.register_message(COMMAND, self._on_command, concurrent=True)
+        self.runner.greenlet.spawn(self._report_periodically)
 
-    @environment.events.request.add_listener  # type: ignore[untyped-decorator]
-    def on_request(
-        name: str,
-        response_time: float,
-        response_length: int,
-        exception: Exception | None,
-        **_: object,
-    ) -> None:
-        context.recording.record(
-            current_second(), name, response_time, response_length, _error_code(exception)
-        )
+    def _on_command(self, msg: Any, **_: object) -> None:
+        try:
+            self._execute(msg.data["name"], msg.data["argument"])
+            self._completed += 1
+        except LoadTestError as error:
+            self._error = str(error)
+        except Exception as error:  # noqa: BLE001 - the master must not wait for this worker
+            traceback.print_exc()
+            self._on_error(error)
+        self._report()
 
-    @environment.events.user_error.add_listener  # type: ignore[untyped-decorator]
-    def on_user_error(exception: Exception, **_: object) -> None:
-        context.recording.record(current_second(), OUTSIDE_REQUESTS, 0.0, 0, _error_code(exception))
+    def _on_error(self, exception: Exception, **_: object) -> None:
+        self._error = f"the load generator failed with {exception!r}"
 
-    @environment.events.report_to_master.add_listener  # type: ignore[untyped-decorator]
-    def report(client_id: str, data: dict[str, Any]) -> None:
-        del client_id
-        data[MESSAGE_KEY] = context.take_recording().to_plain()
+    def _execute(self, name: str, argument: Any) -> None:
+        if name == "quit":
+            self.is_over.set()
+        elif name == "preload":
+            work = WorkerContext(msgspec.convert(argument, Plan), self._account)
+            self._engine = LoadUser.engine = Engine(work)
+            self._engine.preload()
+            # Otherwise, the garbage collector's scans of the key space would appear as latency.
+            gc.freeze()
+        elif name == "measure":
+            LoadUser.engine.measure(msgspec.convert(argument, Period))
+        elif name == "end":
+            LoadUser.engine.end_at(argument)
+        else:
+            assert name == "read back", name
+            LoadUser.engine.read_back()
+
+    def _report_periodically(self) -> None:
+        while True:
+            self._report()
+            gevent.sleep(REPORT_LAG_S / 2)
+
+    def _report(self) -> None:
+        engine = self._engine
+        report = {
+            "protocol": PROTOCOL_VERSION,
+            "number": next(self._report_numbers),
+            "completed": self._completed,
+            "error": self._error,
+            "preloaded": engine.preloaded if engine else 0,
+            "recording": engine.work.meter.take_recording().to_plain() if engine else None,
+        }
+        self.runner.send_message(REPORT, report)
 
 
-def _error_code(exception: Exception | None) -> str:
-    if exception is None:
-        return ""
-    if isinstance(exception, S3Error):
-        return exception.code
-    return WRONG_BYTES if isinstance(exception, WrongBytesError) else type(exception).__name__
+def run_worker(account: Account, host: str, port: int) -> None:
+    """Generate load until the master ends the run.
+
+    Raises:
+        LoadTestError: The master was unreachable or disappeared.
+    """
+    # The master reports busy workers itself.
+    logging.getLogger().setLevel(logging.ERROR)
+    runners.WORKER_LOG_REPORT_INTERVAL = -1
+    with suppress(ValueError, OSError):
+        _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    try:
+        worker = _Worker(account, host, port)
+    except ConnectionError:
+        raise LoadTestError(
+            f"there is no master at {host}:{port}. Check the master's --listen option."
+        ) from None
+    while not worker.is_over.wait(1):
+        if worker.runner.state in (runners.STATE_CLEANUP, runners.STATE_STOPPED):
+            raise LoadTestError(f"the master at {host}:{port} stopped responding")
+
+
+def run_tunneled_worker() -> None:
+    """Read the credentials from stdin, and then reach the master through the standard streams."""
+    reader, writer = FileObjectPosix(0, "rb"), FileObjectPosix(1, "wb")
+    sys.stdout = sys.stderr
+    writer.write(TUNNEL_READY)
+    writer.flush()
+    if not (credentials := reader.readline()):
+        return
+    with socket.create_server((LOOPBACK, 0)) as listener:
+        account = msgspec.json.decode(credentials, type=Account)
+        worker = gevent.spawn(run_worker, account, *listener.getsockname())
+        connection, _ = listener.accept()
+    gevent.wait([worker, gevent.spawn(relay, connection, reader, writer)], count=1)
 
 
 if __name__ == "__main__":
-    gevent.signal_handler(15, sys.exit, 0)
-    main()
+    run_tunneled_worker()

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from loadtests.contents import ObjectContent, difference
+from loadtests.contents import ObjectContent
 from loadtests.recording import Histogram, Recording, bucket_of, duration_ms_of
 
 durations = st.floats(min_value=0.001, max_value=600_000, allow_nan=False)
@@ -54,7 +54,7 @@ def test_recordings_of_workers_add_up() -> None:
     assert put.errors == {"SlowDown": 3}
     assert both.totals(3, 10)["GetObject"].count == 2
     assert "PutObject" not in both.totals(1, 10)
-    assert both.seconds == range(14)
+    assert both.throughput(0, 4) == 1
 
 
 def test_a_recording_goes_through_a_message_as_it_is() -> None:
@@ -70,15 +70,16 @@ def test_a_body_has_its_size_and_differs_from_every_other(size_bytes: int) -> No
     """Of another write, key or size."""
     body = ObjectContent(1, size_bytes).body("a")
     assert len(body) == size_bytes
-    assert difference(body, ObjectContent(1, size_bytes).body("a")) == ""
+    assert body == ObjectContent(1, size_bytes).body("a")
     if size_bytes > 10:
-        assert difference(body, ObjectContent(2, size_bytes).body("a"))
-        assert difference(body, ObjectContent(1, size_bytes).body("b"))
-        assert "at byte 500" in difference(body, body[:500]) or size_bytes < 500
-    assert difference(body, body + b"x") == (
-        f"got {size_bytes + 1} bytes and expected {size_bytes}. "
-        f"The first difference is at byte {size_bytes}"
-    )
+        assert body != ObjectContent(2, size_bytes).body("a")
+        assert body != ObjectContent(1, size_bytes).body("b")
+
+
+def test_no_two_blocks_of_a_large_body_are_equal() -> None:
+    """Otherwise, a server could swap parts or stripes unnoticed."""
+    pieces = ObjectContent(1, 2**30).pieces("a", 0, 2**30)
+    assert len({bytes(piece[:16]) for piece in pieces}) == 1024
 
 
 def test_columns_of_a_histogram_are_few_and_leave_no_gap_out() -> None:

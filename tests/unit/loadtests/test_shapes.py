@@ -66,7 +66,7 @@ def test_a_server_that_is_never_busy_is_tried_up_to_the_limit() -> None:
     """And the search ends there."""
     search_ = search(lambda users: users * 25.0, users_max=30)
     assert search_.steps[-1].users == 30
-    assert search_.knee == search_.steps[-1]
+    assert search_.knee is None
 
 
 def test_the_first_half_of_a_step_settles_and_does_not_count() -> None:
@@ -94,3 +94,11 @@ def test_every_shape_that_can_be_named_can_be_made(name: ShapeName) -> None:
 def test_a_soak_lasts_an_hour_at_least() -> None:
     """Shorter ones prove nothing about leaks."""
     assert make_shape(ShapeName.SOAK, 4, 20).users_at(3599) == 4
+
+
+def test_a_last_step_with_barely_more_users_does_not_prove_saturation() -> None:
+    assert search(lambda users: users * 25.0, users_max=29).knee is None
+
+
+def test_the_warm_up_lasts_whole_seconds_and_leaves_time_to_measure() -> None:
+    assert [Steady(1, seconds).warm_up_s for seconds in (1, 2, 6, 12)] == [0, 1, 1, 2]

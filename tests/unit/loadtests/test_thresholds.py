@@ -6,11 +6,12 @@ import pytest
 
 from loadtests.errors import LoadTestError
 from loadtests.outcome import Outcome, read_outcome, to_json
-from loadtests.presentation import comparison, report_files, summary
+from loadtests.presentation import report_files
 from loadtests.recording import Operation, Recording
 from loadtests.samples import Sample, cpu_cores, gauge_values, rates
 from loadtests.shapes import Step
-from loadtests.thresholds import TOTAL, Limits, check_thresholds, read_thresholds
+from loadtests.thresholds import TOTAL, Limits, check_thresholds, read_thresholds, with_defaults
+from loadtests.verdict import judge
 
 
 def recording(*, errors: int = 0) -> Recording:
@@ -65,6 +66,10 @@ def test_a_file_of_thresholds_is_read(tmp_path: Path) -> None:
     ("text", "reason"),
     [
         ("", "has no thresholds"),
+        ("[total]", "has no thresholds"),
+        ("operations = 3", "is not a table"),
+        ("[total]\nerror_share_max = 5", "must be at most 1"),
+        ("[operations.GetObject]\nstall_s_max = 5", "move stall_s_max"),
         ("[", "is not valid TOML"),
         ("[operation.GetObject]", "unsupported table operation"),
         ("[operations]\nGetObject = 3", "is not a table"),
@@ -123,25 +128,25 @@ def test_wrong_bytes_fail_a_run_that_keeps_every_threshold() -> None:
     found = recording()
     found.wrong_bytes.append("k: 3 bytes instead of 4")
     bad = outcome_of(found)
-    assert (good.passed, bad.passed) == (True, False)
-    assert "1 reads returned wrong bytes" in summary(bad)
+    assert (judge(good).exit_code, judge(bad).exit_code) == (0, 1)
+    assert "1 reads returned wrong bytes" in judge(bad).summary
     assert "k: 3 bytes instead of 4" in str(report_files(bad)["index.html"])
     assert b"3 bytes instead" in report_files(bad)["junit.xml"]
 
 
 def test_a_run_in_which_nothing_happened_has_not_passed() -> None:
     """Whatever its thresholds; errors alone are nothing."""
-    assert not outcome_of(Recording()).passed
+    assert judge(outcome_of(Recording())).exit_code == 2
     refused = Recording()
     refused.record(3, "PutObject", 1.0, 0, "ServiceUnavailable")
-    assert not outcome_of(refused).passed
+    assert judge(outcome_of(refused)).exit_code == 2
 
 
 def test_a_server_that_is_gone_at_the_end_has_not_passed() -> None:
     """However well it did before: its users may have met few errors."""
     gone = outcome_of(recording(), gone="nothing answers")
-    assert not gone.passed
-    assert "at the end nothing answers" in summary(gone)
+    assert judge(gone).exit_code == 1
+    assert "at the end nothing answers" in judge(gone).summary
 
 
 def test_what_the_server_used_is_told_by_difference() -> None:
@@ -153,9 +158,15 @@ def test_what_the_server_used_is_told_by_difference() -> None:
     assert gauge_values(samples, "rucket_wal_pending_entries") == [(1, 4.0)]
 
 
-def test_two_runs_are_compared_by_operation() -> None:
-    """With the ratio of their throughputs."""
-    table = comparison(outcome_of(recording()), outcome_of(recording(errors=50))).sections[0]
-    row = table.blocks[0].rows[0]  # type: ignore[union-attr]
-    assert row[0] == "PutObject"
-    assert row[3] == pytest.approx(50 / 90, rel=0.01)
+def test_operations_without_an_error_limit_may_not_fail() -> None:
+    assert with_defaults({}, ["GetObject"]) == {TOTAL: Limits(error_share_max=0, stall_s_max=5)}
+    limits = with_defaults({"GetObject": Limits(error_share_max=0.1)}, ["GetObject", "PutObject"])
+    shares = {name: found.error_share_max for name, found in limits.items()}
+    assert shares == {TOTAL: None, "GetObject": 0.1, "PutObject": 0}
+
+
+def test_a_long_preload_does_not_dilute_the_errors_of_the_run() -> None:
+    found = operations(errors=10) | {"(preload)": Operation(unmeasured=1_000_000)}
+    limits = with_defaults({TOTAL: Limits(error_share_max=0.01)}, found)
+    missed = [str(check) for check in check_thresholds(limits, found, 10, 0) if not check.kept]
+    assert missed == ["all operations: error_share_max 0.01, measured 0.1"]

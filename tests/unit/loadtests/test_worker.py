@@ -1,60 +1,81 @@
-"""What a worker takes note of. Locust patches the standard library, so each test runs in a process
-of its own.
-"""
+"""The commands, with a real Locust master and real workers."""
 
-import subprocess
-import sys
+import json
 
+import psutil
 import pytest
 
-SETTING = """
-import gevent
-import gevent.monkey
-gevent.monkey.patch_all()
-from locust import task
-from locust.env import Environment
-from loadtests.users import S3User
-from loadtests.worker_context import WorkerContext
-from loadtests.worker import register_listeners
-from rucket_platform.clients.connection import Connection
-
-work = WorkerContext(Connection("http://127.0.0.1:1", "key", "secret", "us-east-1"), "bucket", 0.0)
-S3User.work = work
+from rucket_platform.substrates.ports import find_free
+from tests.support.load_command import load_command, output_of, run_load
+from tests.support.memory_store import memory_store
+from tests.support.polling import wait_until
 
 
-class Broken(S3User):
-    @task
-    def fail(self):
-        {task}
+@pytest.fixture
+def common(store, tmp_path):
+    return f"--endpoint {store.url} --report {tmp_path}/run --objects 8 --concurrency 4"
 
 
-environment = Environment(user_classes=[Broken])
-register_listeners(environment, work)
-environment.create_local_runner()
-environment.runner.start(1, 1)
-with gevent.Timeout(60):
-    while not work.recording.by_second:
-        gevent.sleep(0.01)
-environment.runner.quit()
-print({{name: dict(found.errors) for name, found in work.recording.totals().items()}})
-"""
-
-
-@pytest.mark.parametrize(
-    ("task", "expected"),
-    [
-        ("self.timed('GetObject', lambda: {}['etag'])", "{'GetObject': {'KeyError': "),
-        ("{}['etag']", "{'(outside requests)': {'KeyError': "),
-    ],
-)
-def test_whatever_a_user_fails_of_is_counted(task: str, expected: str) -> None:
-    """Also what no server could have answered: Locust itself only logs that."""
-    ended = subprocess.run(
-        [sys.executable, "-c", SETTING.format(task=task)],
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=True,
+def test_a_run_detects_lost_objects_and_touches_only_its_own_prefix(store, common):
+    store.objects["scratch/precious"] = b"data"
+    store.intercept = lambda request: (
+        request.key.endswith("/0") and request.respond(200 if request.command == "PUT" else 404)
+    )
+    output = run_load(
+        f"run small {common} --mix get --duration-s 1 --bucket old --prefix scratch", 1
+    )
+    assert "missing object" in output
+    assert store.objects == {"scratch/precious": b"data"}
+    assert all(
+        key.startswith("scratch/rucket-load-") for method, key in store.requests if method != "GET"
     )
 
-    assert expected in ended.stdout
+
+@pytest.mark.slow
+def test_one_frozen_endpoint_fails_the_run(store, common, tmp_path):
+    with memory_store() as frozen:
+        frozen.objects = store.objects
+        frozen.intercept = lambda _: len(frozen.requests) > 20 and frozen.closing.wait()
+        limits = "--timeout-s 2 --max-stall-s 1.5 --max-error-share 1 --duration-s 4"
+        output = run_load(f"run small {common} --endpoint {store.url},{frozen.url} {limits}", 1)
+    assert "threshold missed: all operations: stall_s_max" in output
+    assert frozen.url in output
+    assert (
+        json.loads((tmp_path / "run/results.json").read_text())["figures"]["total"]["max_ms"] > 1900
+    )
+
+
+@pytest.mark.slow
+def test_an_unsupported_profile_is_not_a_failure(store, tmp_path):
+    command = f"run versioned --endpoint {store.url} --report {tmp_path}/run"
+    assert "versioning: not supported" in run_load(command, 2)
+    run_load(f"{command} --allow-skips", 0)
+    assert "<skipped" in (tmp_path / "run/junit.xml").read_text()
+
+
+@pytest.mark.slow
+def test_a_manually_started_worker_shares_the_rate(store, common):
+    address = f"127.0.0.1:{find_free('127.0.0.1', 1)[0]}"
+    workers = f"--workers 1 --expect-workers 1 --listen {address}"
+    with load_command(f"worker --master {address}") as worker:
+        run_load(f"run small {common} {workers} --mix head --rate 10 --duration-s 3", 0)
+        output_of(worker, 0)
+    numbers = [key.split("/")[1] for method, key in store.requests if method == "HEAD"]
+    assert (numbers.count("0"), numbers.count("1")) == (15, 15)
+
+
+@pytest.mark.slow
+def test_a_lost_worker_ends_the_run(store, common):
+    with load_command(f"run small {common} --workers 2 --rate 20 --duration-s 600") as master:
+        wait_until(lambda: store.count("HEAD") > 0, timeout_s=120, description="the load")
+        psutil.Process(master.pid).children()[0].kill()
+        assert "lost worker" in output_of(master, 2)
+
+
+@pytest.mark.slow
+def test_a_search_reports_its_rate_and_a_comparison_keeps_its_inputs(common, tmp_path):
+    target = "--latency-ms 5000 --rate 20 --max-rate 40 --duration-s 2"
+    assert "is at least 40 per second" in run_load(f"search small {common} {target}", 0)
+    run = tmp_path / "run"
+    assert "would replace the input" in run_load(f"compare {run} {run} --report {run}", 2)
+    assert (run / "results.json").exists()

@@ -1,0 +1,107 @@
+"""Provides the bucket and the prefix of a run, and removes the run's data afterwards."""
+
+from __future__ import annotations
+
+import secrets
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from loadtests.errors import LoadTestError, NotSupportedError
+from loadtests.workload import CONTENDED, LOCKED, VERSIONED
+from rucket_platform.clients.emptying import empty_bucket
+from rucket_platform.clients.s3 import bucket_location, s3_client
+from rucket_platform.command_line import interrupts_deferred
+from rucket_platform.errors import PlatformError
+from rucket_platform.targets.capabilities import Capability, Support, probe
+from rucket_platform.targets.cleanup import remove_bucket
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from loadtests.workload import Workload
+    from rucket_platform.clients.connection import Connection
+    from rucket_platform.tools.progress import Progress
+
+_CAPABILITIES = {
+    CONTENDED: (Capability.IF_NONE_MATCH, Capability.IF_MATCH),
+    VERSIONED: (Capability.VERSIONING,),
+    LOCKED: (Capability.OBJECT_LOCK, Capability.TAGGING),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class RunBucket:
+    """The location of a run's objects.
+
+    Attributes:
+        wrong_features: The features that the server accepted, but implements incorrectly.
+    """
+
+    name: str
+    prefix: str
+    wrong_features: tuple[str, ...]
+
+
+@contextmanager
+def run_bucket(
+    connection: Connection, workload: Workload, progress: Progress
+) -> Iterator[RunBucket]:
+    """Yield a new prefix in a new bucket, or in the workload's bucket, whose settings never change.
+
+    Raises:
+        NotSupportedError: The server lacks a feature that the workload needs.
+        LoadTestError: The bucket could not be prepared.
+    """
+    run_id = secrets.token_hex(6)
+    name, prefix = workload.bucket or f"load-{run_id}", f"{workload.prefix}rucket-load-{run_id}/"
+    with ExitStack() as cleanup:
+        if workload.bucket:
+            progress.log(f"using only s3://{name}/{prefix}")
+            cleanup.callback(_remove_prefix, connection, name, prefix, progress)
+        wrong_features = _probe(connection, workload, prefix, progress)
+        if not workload.bucket:
+            options = bucket_location(connection.s3_region)
+            options |= {"ObjectLockEnabledForBucket": True} if workload.feature == LOCKED else {}
+            try:
+                with interrupts_deferred(), closing(s3_client(connection)) as client:
+                    client.create_bucket(Bucket=name, **options)
+                    cleanup.callback(remove_bucket, connection, name, progress)
+                    if workload.feature == VERSIONED:
+                        client.put_bucket_versioning(
+                            Bucket=name, VersioningConfiguration={"Status": "Enabled"}
+                        )
+            except (BotoCoreError, ClientError) as error:
+                raise LoadTestError(
+                    f"cannot create a bucket at {connection.endpoint}: {error}. To use an existing "
+                    "bucket, pass --bucket NAME."
+                ) from error
+        yield RunBucket(name, prefix, wrong_features)
+
+
+def _probe(
+    connection: Connection, workload: Workload, prefix: str, progress: Progress
+) -> tuple[str, ...]:
+    wanted: list[Capability] = [*_CAPABILITIES.get(workload.feature, ())]
+    if "range" in dict(workload.mix):
+        wanted.append(Capability.RANGES)
+    if workload.largest_bytes > workload.part_size:
+        wanted.append(Capability.MULTIPART)
+    findings = probe(connection, wanted, progress, bucket=workload.bucket or None, prefix=prefix)
+    for finding in findings.values():
+        if finding.support is Support.NOT_SUPPORTED:
+            raise NotSupportedError(str(finding))
+        # In any other inconclusive case, the run itself shows what fails.
+        if finding.support is Support.UNKNOWN and finding.capability is Capability.VERSIONING:
+            raise LoadTestError(f"the profile {VERSIONED} cannot run: {finding.detail}")
+    return tuple(str(found) for found in findings.values() if found.support is Support.WRONG)
+
+
+def _remove_prefix(connection: Connection, bucket: str, prefix: str, progress: Progress) -> None:
+    with interrupts_deferred(), closing(s3_client(connection, attempt_count_max=2)) as client:
+        try:
+            empty_bucket(client, bucket, prefix)
+        except (BotoCoreError, ClientError, PlatformError) as error:
+            progress.log(f"test data may have been left behind in s3://{bucket}/{prefix}: {error}")

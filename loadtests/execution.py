@@ -1,0 +1,163 @@
+"""Runs a load test or a rate search against a target. Imports Locust."""
+
+from __future__ import annotations
+
+import os
+import platform
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from loadtests.bucket import run_bucket
+from loadtests.outcome import Outcome
+from loadtests.plan import Plan
+from loadtests.rate_search import Trial
+from loadtests.recording import NOT_SENT, merged
+from loadtests.samples import Sampler
+from loadtests.shapes import Knee, ShapeName, make_shape
+from loadtests.swarm import running_swarm
+from loadtests.thresholds import PERCENTILES, check_thresholds, with_defaults
+from loadtests.verdict import generator_bottleneck
+from rucket_platform.reports.page import format_cell
+from rucket_platform.targets.reachability import connection_problem
+
+if TYPE_CHECKING:
+    from loadtests.rate_search import RateSearch
+    from loadtests.swarm import Swarm
+    from loadtests.thresholds import Limits
+    from loadtests.worker_processes import Placement
+    from loadtests.workload import Workload
+    from rucket_platform.targets.target import Target
+    from rucket_platform.tools.progress import Progress
+
+
+@dataclass(frozen=True, slots=True)
+class LoadTest:
+    """The definition of a run. In a search, `duration_s` applies to each step or trial."""
+
+    name: str
+    workload: Workload
+    placement: Placement
+    thresholds: dict[str, Limits]
+    concurrency: int
+    duration_s: int
+    timeout_s: float = 30.0
+    shape: ShapeName = ShapeName.STEADY
+    rate: float | None = None
+    search: RateSearch | None = None
+
+    def settings(self) -> dict[str, str]:
+        """Describe everything that must be equal for two runs to be comparable."""
+        load = f"{self.shape.value}, {self.duration_s} s"
+        if self.search:
+            load = f"search for a {self.search.target}, {self.duration_s} s per trial"
+        elif self.rate:
+            load += f", {self.rate:,g} operations per second"
+        counts = {"concurrency": str(self.concurrency), "workers": str(self.placement.count)}
+        return {"load": load, **counts, **self.workload.settings()}
+
+
+def execute(test: LoadTest, target: Target, progress: Progress) -> Outcome:
+    """Preload, measure, read back and clean up.
+
+    Raises:
+        LoadTestError: The measurement could not start.
+    """
+    with ExitStack() as stack:
+        bucket = stack.enter_context(run_bucket(target.connection(), test.workload, progress))
+        plan = Plan(
+            workload=test.workload,
+            endpoints=target.endpoints,
+            s3_region=target.s3_region,
+            bucket=bucket.name,
+            prefix=bucket.prefix,
+            concurrency=test.concurrency,
+            timeout_s=test.timeout_s,
+            authority=target.authority,
+            worker_count=test.placement.count,
+        )
+        with progress.step("starting workers and preloading", typical_duration="seconds") as show:
+            swarm = stack.enter_context(running_swarm(test.placement, target.accounts[0]))
+            preload = swarm.preload(plan, show)
+        if test.search:
+            outcome = _search(test, test.search, swarm, target, progress)
+        else:
+            outcome = _measure(test, swarm, target, progress)
+        outcome.recording.add(preload)
+        outcome.recording.add(swarm.read_back())
+    gone = connection_problem(target, test.workload.bucket or None)
+    outcome = replace(
+        outcome, aborted=swarm.problem, wrong_features=bucket.wrong_features, gone=gone
+    )
+    return _checked(outcome, test)
+
+
+def _measure(test: LoadTest, swarm: Swarm, target: Target, progress: Progress) -> Outcome:
+    shape = make_shape(test.shape, test.concurrency, test.duration_s)
+    started = datetime.now(UTC).isoformat(timespec="seconds")
+    load = f"{test.rate:,g} per second" if test.rate else test.shape.value
+    duration = "minutes" if isinstance(shape, Knee) else f"{shape.duration_s:.0f} s"
+    sampler = Sampler(target.pids, target.metrics)
+    with progress.step(f"{test.name}, {load}, on {target.name}", typical_duration=duration) as show:
+        sampler.start()
+        try:
+            result = swarm.measure(shape, test.rate, show)
+        finally:
+            sampler.stop()
+    return Outcome(
+        target=target.name,
+        profile=test.name,
+        shape="rate search" if test.search else test.shape.value,
+        started=started,
+        duration_s=result.duration_s,
+        warm_up_s=shape.warm_up_s,
+        worker_count=test.placement.count,
+        machine=", ".join(test.placement.hosts) or f"{platform.platform()}, {os.cpu_count()} cores",
+        recording=result.recording,
+        samples=sampler.samples(result.start_s, result.duration_s),
+        users=tuple(result.users),
+        steps=tuple(shape.steps) if isinstance(shape, Knee) else (),
+        knee=shape.knee if isinstance(shape, Knee) else None,
+        product=target.product,
+        settings=test.settings(),
+        required=test.workload.required_requests(),
+    )
+
+
+def _search(
+    test: LoadTest, search: RateSearch, swarm: Swarm, target: Target, progress: Progress
+) -> Outcome:
+    """Return the best trial. Overload may cause errors, but wrong data ends the search."""
+    best = None
+    while True:
+        rate = search.next_rate()
+        assert rate is not None
+        outcome = _checked(_measure(replace(test, rate=rate), swarm, target, progress), test)
+        total = merged(outcome.operations().values())
+        fatal = [swarm.problem] if swarm.problem else outcome.recording.wrong_bytes
+        # A minimum throughput applies to the result, and would fail the first trials.
+        missed = [c for c in outcome.checks if not c.kept and c.what != "throughput_min"]
+        trial = Trial(
+            rate,
+            total.latency.count / max(outcome.measured_s, 1),
+            total.waits.percentile_ms(PERCENTILES[search.percentile]),
+            problem="; ".join(fatal[:1] or [*map(str, missed), *(total.errors if missed else ())]),
+            is_overloaded=NOT_SENT in total.errors,
+            is_generator_bound=bool(generator_bottleneck(outcome)),
+        )
+        latency = f"p{search.percentile} {format_cell(trial.latency_ms)} ms"
+        progress.log(f"  failed: {trial.problem}" if trial.problem else f"  passed: {latency}")
+        search = replace(search, trials=(*search.trials, trial))
+        if fatal or not trial.problem:
+            best = outcome
+        if fatal or search.next_rate() is None:
+            return replace(best or outcome, search=search)
+
+
+def _checked(outcome: Outcome, test: LoadTest) -> Outcome:
+    operations, stall = outcome.operations(), outcome.longest_stall
+    limits = with_defaults(test.thresholds, operations)
+    stall_s = stall.duration_s if stall else None
+    checks = check_thresholds(limits, operations, outcome.measured_s, stall_s)
+    return replace(outcome, checks=tuple(checks))

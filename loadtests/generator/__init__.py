@@ -1,0 +1,11 @@
+"""Sends, times and verifies the requests of a worker. Uses greenlets, but not Locust.
+
+transport      an HTTP connection that never retries
+client         the S3 requests
+keyspace       the contents that each key may have
+verification   compares responses with the key space
+meter          times requests and detects stalls
+users          performs the operation mix of a workload
+feature_users  exercises versioning, Object Lock and conditional writes
+engine         schedules the operations, either back to back or at a fixed rate
+"""

@@ -1,0 +1,236 @@
+"""Schedules the operations of a worker, either back to back or at a fixed arrival rate.
+
+At a fixed rate, every operation has an intended start that does not depend on earlier responses.
+Latency is measured from that start, so a slow server cannot hide its queue (coordinated omission).
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from contextlib import closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import gevent
+from gevent.event import Event
+
+from loadtests.errors import LoadTestError
+from loadtests.generator.feature_users import FEATURE_USERS
+from loadtests.generator.meter import RequestFailed
+from loadtests.generator.users import MixUser
+from loadtests.recording import NOT_SENT, QUEUED, WorkerLoad, bucket_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from loadtests.generator.users import S3User, WorkerContext
+    from loadtests.plan import Period
+
+_SLICE_S = 0.1
+_POLL_S = 0.02
+_PAUSE_AFTER_ERROR_S = 0.2
+_TIMER_RESOLUTION_S = 0.001
+_DELAYED_S = 0.01
+_CATCH_UP_SHARE, _CATCH_UP_S_MIN, _CATCH_UP_S_MAX = 0.05, 0.5, 5.0
+_BACKLOG_GROUPS = 1000
+_PRELOAD_ATTEMPTS = 5
+_SETUP_USERS_MAX = 32
+_READ_BACK_KEYS, _READ_BACK_S = 1000, 3.0
+
+
+class _Abandoned(BaseException):
+    """Interrupts an operation that is still running long after the end of a period."""
+
+
+class Engine:
+    """Runs the phases of a load test on a worker.
+
+    Attributes:
+        preloaded: The number of objects that have been preloaded so far.
+    """
+
+    def __init__(self, work: WorkerContext) -> None:
+        self.work = work
+        self.preloaded = 0
+        self._meter = work.meter
+        self._running = Event()
+        self._arrivals = 0
+        self._serving: set[Any] = set()
+        # A stack, so that a low rate reuses a few connections instead of rotating through all.
+        self._idle_users: list[S3User] = []
+
+    def preload(self) -> None:
+        """Write this worker's share of the initial objects.
+
+        Raises:
+            LoadTestError: An object could not be written.
+        """
+
+        def write(user: MixUser, index: int) -> None:
+            for attempt in range(1, _PRELOAD_ATTEMPTS + 1):
+                try:
+                    user.write(index)
+                    break
+                except RequestFailed as error:
+                    if attempt == _PRELOAD_ATTEMPTS:
+                        raise LoadTestError(f"cannot preload the objects: {error}") from error
+                    gevent.sleep(_PAUSE_AFTER_ERROR_S)
+            self.preloaded += 1
+
+        plan = self.work.plan
+        self._for_each(
+            (self.work.keys.add() for _ in range(plan.share(plan.workload.objects))), write
+        )
+
+    def read_back(self) -> None:
+        """Verify a sample of the keys, so that even a workload without reads checks its data."""
+        count, deadline_s = len(self.work.keys.acknowledged), time.monotonic() + _READ_BACK_S
+
+        def check(user: MixUser, index: int) -> None:
+            if time.monotonic() < deadline_s:
+                with suppress(RequestFailed):
+                    user.check(index)
+
+        self._for_each(iter(self.work.rng.sample(range(count), min(count, _READ_BACK_KEYS))), check)
+
+    def measure(self, period: Period) -> None:
+        """Let the greenlets in `serve` send requests, and return once all have been recorded."""
+        meter = self._meter
+        self._arrivals = 0
+        meter.begin(period)
+        self._running.set()
+        self._wait_until(lambda: self._elapsed_s() >= period.warm_up_s)
+        before = _usage()
+        self._wait_until(lambda: self._elapsed_s() >= meter.period.duration_s)
+        load = WorkerLoad(*(end - start for start, end in zip(before, _usage(), strict=True)))
+        if period.rate:
+            self._catch_up()
+        self._running.clear()
+        deadline_s = self._elapsed_s() + self.work.plan.timeout_s
+        self._wait_until(lambda: not self._serving or self._elapsed_s() >= deadline_s)
+        while self._serving:
+            gevent.get_hub().loop.run_callback(self._abandon, next(iter(self._serving)))
+            gevent.sleep(0)
+        meter.end()
+        meter.recording.workers.append(load)
+        for user in self._idle_users:
+            user.close()
+
+    def end_at(self, duration_s: float) -> None:
+        """Set the duration of the current period."""
+        self._meter.period = replace(self._meter.period, duration_s=duration_s)
+
+    def serve(self) -> None:
+        """Perform operations for a short time. Each Locust user calls this method repeatedly."""
+        self._running.wait()
+        meter, greenlet = self._meter, gevent.getcurrent()
+        until_s = meter.clock() + _SLICE_S
+        self._serving.add(greenlet)
+        try:
+            while (now_s := meter.clock()) < until_s:
+                due_s = self._await_turn(now_s)
+                if due_s is None:
+                    gevent.sleep(_SLICE_S)
+                    return
+                self._operate(due_s)
+        except _Abandoned:
+            return
+        finally:
+            self._serving.remove(greenlet)
+
+    def _abandon(self, greenlet: Any) -> None:
+        if greenlet in self._serving:
+            greenlet.throw(_Abandoned)
+
+    def _await_turn(self, now_s: float) -> float | None:
+        """Wait for the next intended start and return it. Returns None if the period is over."""
+        meter = self._meter
+        if not meter.period.rate:
+            return math.inf if now_s - meter.origin_s < meter.period.duration_s else None
+        if not self._backlog():
+            return None
+        due_s = meter.origin_s + self._offset_s(self._arrivals)
+        self._arrivals += 1
+        if due_s - now_s > _TIMER_RESOLUTION_S:
+            # Timers round up. Starting slightly early keeps that error out of the latency.
+            gevent.sleep(due_s - now_s - _TIMER_RESOLUTION_S)
+        elif now_s - due_s > _DELAYED_S:
+            meter.recording.delayed_starts += 1
+        return due_s
+
+    def _operate(self, due_s: float) -> None:
+        if self._idle_users:
+            user = self._idle_users.pop()
+        else:
+            user = FEATURE_USERS.get(self.work.plan.workload.feature, MixUser)(self.work)
+        try:
+            user.prepare(due_s)
+            user.operate()
+        except RequestFailed:
+            gevent.sleep(0 if self._meter.period.rate else _PAUSE_AFTER_ERROR_S)
+        finally:
+            self._idle_users.append(user)
+
+    def _offset_s(self, arrival: int) -> float:
+        """Return the intended start of an operation. The workers' schedules interleave."""
+        plan, rate = self.work.plan, self._meter.period.rate
+        assert rate
+        return (arrival * plan.worker_count + plan.number) / rate
+
+    def _backlog(self) -> range:
+        """Return the numbers of the period's operations that no user has taken yet."""
+        period = self._meter.period
+        total = math.ceil(period.duration_s * (period.rate or 0))
+        return range(self._arrivals, self.work.plan.share(total))
+
+    def _catch_up(self) -> None:
+        """Allow a moment for the backlog, and record the rest as failed."""
+        duration_s = self._meter.period.duration_s
+        grace_s = min(_CATCH_UP_S_MAX, max(_CATCH_UP_S_MIN, duration_s * _CATCH_UP_SHARE))
+        self._wait_until(lambda: not self._backlog() or self._elapsed_s() > duration_s + grace_s)
+        if backlog := self._backlog():
+            self._arrivals = backlog.stop
+            operation = self._meter.recording.operation(math.ceil(duration_s) - 1, QUEUED)
+            operation.errors[NOT_SENT] += len(backlog)
+            step = math.ceil(len(backlog) / _BACKLOG_GROUPS)
+            for arrival in backlog[::step]:
+                waited_ms = (self._elapsed_s() - self._offset_s(arrival)) * 1000
+                operation.overdue.counts[bucket_of(waited_ms)] += min(step, backlog.stop - arrival)
+
+    def _elapsed_s(self) -> float:
+        return self._meter.clock() - self._meter.origin_s
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        while not condition():
+            gevent.sleep(_POLL_S)
+
+    def _for_each(self, indexes: Iterator[int], action: Callable[[MixUser, int], None]) -> None:
+        """Apply `action` to the keys in parallel, and stop at the first `LoadTestError`."""
+        plan = self.work.plan
+        if plan.workload.feature:
+            return
+        errors: list[LoadTestError] = []
+
+        def run() -> None:
+            with closing(MixUser(self.work)) as user:
+                try:
+                    while not errors and (index := next(indexes, None)) is not None:
+                        user.prepare()
+                        action(user, index)
+                except LoadTestError as error:
+                    errors.append(error)
+
+        count = min(_SETUP_USERS_MAX, max(1, plan.share(plan.concurrency)))
+        gevent.joinall([gevent.spawn(run) for _ in range(count)], raise_error=True)
+        if errors:
+            raise errors[0]
+
+
+def _usage() -> tuple[float, float, float]:
+    """Return the current values of the fields of `WorkerLoad`."""
+    waiting_s = 0.0
+    with suppress(OSError):  # Only Linux reports the time spent waiting for a core.
+        waiting_s = int(Path("/proc/self/schedstat").read_text().split()[1]) / 1e9
+    return time.monotonic(), time.process_time(), waiting_s

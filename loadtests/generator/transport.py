@@ -1,0 +1,225 @@
+"""An HTTP/1.1 connection for greenlets, which streams bodies and names each kind of failure.
+
+General-purpose clients silently repeat a request if a connection closes, which hides lost
+responses. They also need several times as much CPU time. llhttp parses the responses.
+"""
+
+from __future__ import annotations
+
+import select
+import time
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+import gevent
+import httptools
+from gevent import monkey, socket
+
+from loadtests.contents import PIECE_BYTES_MAX
+from rucket_platform.clients.ca_certificates import ssl_context_for
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+TIMEOUT = "Timeout"
+_RECEIVE_BYTES = 256 * 1024
+_BUFFERED_BYTES_MAX = 16 * 1024 * 1024
+_COALESCED_BYTES_MAX = 64 * 1024
+_BUFFER = memoryview(bytearray(_RECEIVE_BYTES))
+"""Shared by all connections, because no greenlet yields between receiving and parsing."""
+_IDLE_CHECK_S = 0.05
+_IDLE_S_MAX = 4.0
+"""An idle connection is replaced before a server's keep-alive timeout can race with a request."""
+
+
+class S3Error(Exception):
+    """The store returned an error or did not respond.
+
+    Attributes:
+        code: The S3 error code, or the name of the network error.
+    """
+
+    def __init__(self, code: str, status: int = 0) -> None:
+        super().__init__(code)
+        self.code = code
+        self.status = status
+
+
+class Response:
+    """A response, which the parser fills in through the `on_` methods.
+
+    Attributes:
+        pieces: The part of the body that was not passed to a consumer.
+    """
+
+    __slots__ = ("_headers", "has_headers", "is_complete", "pieces", "status")
+
+    def __init__(self) -> None:
+        self.status = 0
+        self.has_headers = self.is_complete = False
+        self.pieces: list[bytes] = []
+        self._headers: dict[bytes, bytes] = {}
+
+    @property
+    def body(self) -> bytes:
+        """The buffered body."""
+        return b"".join(self.pieces)
+
+    def header(self, name: bytes) -> str:
+        """Return the value of a header with a lower-case name, or an empty string."""
+        return self._headers.get(name, b"").decode("latin-1")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        """Store a header."""
+        self._headers[name.lower()] = value
+
+    def on_headers_complete(self) -> None:
+        """Note the end of the headers. An interim response may have preceded them."""
+        self.has_headers, self.is_complete = True, False
+
+    def on_body(self, piece: bytes) -> None:
+        """Store a piece of the body."""
+        self.pieces.append(piece)
+
+    def on_message_complete(self) -> None:
+        """Note the end of the response."""
+        self.is_complete = True
+
+
+class Transport:
+    """A persistent connection to an endpoint.
+
+    Args:
+        timeout_s: The longest time for which a request may transfer nothing.
+        on_progress: Called for each MiB of a body, so that a long transfer is not a stall.
+
+    Attributes:
+        first_byte_s: When the latest response's body began to arrive, on the performance counter.
+    """
+
+    def __init__(
+        self,
+        endpoint: str,
+        authority: str | None,
+        timeout_s: float,
+        on_progress: Callable[[], None],
+    ) -> None:
+        url = urlsplit(endpoint)
+        self._tls = ssl_context_for(authority) if url.scheme == "https" else None
+        self._address = (url.hostname, url.port or (443 if self._tls else 80))
+        self._timeout_s = timeout_s
+        self._on_progress = on_progress
+        self._socket: Any = None
+        self._readable: Any = None
+        self._used_s = 0.0
+        self.first_byte_s = 0.0
+
+    def close(self) -> None:
+        """Close the connection. The next request reconnects."""
+        for resource in (self._readable, self._socket):
+            if resource is not None:
+                resource.close()
+        self._socket = self._readable = None
+
+    def exchange(
+        self,
+        head: bytes,
+        body: Sequence[bytes | memoryview] = (),
+        consume: Callable[[bytes], None] | None = None,
+    ) -> Response:
+        """Send a request exactly once. `consume` receives the body of a successful response.
+
+        Raises:
+            S3Error: There was no complete response.
+        """
+        response, is_reusable = Response(), False
+        try:
+            self._connect()
+            is_sent = self._send(head, body)
+            is_reusable = self._receive(response, head, consume) and is_sent
+        except TimeoutError as error:
+            raise S3Error(TIMEOUT) from error
+        except OSError as error:
+            raise S3Error("TruncatedBody" if response.has_headers else "LostResponse") from error
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            raise S3Error("MalformedResponse") from error
+        finally:
+            self._used_s = time.perf_counter()
+            if not is_reusable:
+                self.close()
+        return response
+
+    def _connect(self) -> None:
+        if self._socket is not None:
+            idle_s = time.perf_counter() - self._used_s
+            if idle_s < _IDLE_CHECK_S or (idle_s < _IDLE_S_MAX and not self._is_closed_by_peer()):
+                return
+            self.close()
+        try:
+            self._socket = socket.create_connection(self._address, self._timeout_s)
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._tls is not None:
+                self._socket = self._tls.wrap_socket(self._socket, server_hostname=self._address[0])
+        except TimeoutError:
+            raise
+        except OSError as error:
+            raise S3Error(f"ConnectionFailed: {error.strerror}") from error
+        self._readable = gevent.get_hub().loop.io(self._socket.fileno(), 1)
+
+    def _is_closed_by_peer(self) -> bool:
+        poll = monkey.get_original("select", "poll")()
+        poll.register(self._socket, select.POLLIN)
+        return bool(poll.poll(0))
+
+    def _send(self, head: bytes, body: Sequence[bytes | memoryview]) -> bool:
+        if len(body) == 1 and len(body[0]) <= _COALESCED_BYTES_MAX:
+            head, body = head + body[0], ()
+        try:
+            if (sent := self._socket.send(head)) < len(head):
+                self._socket.sendall(head[sent:])
+            for number, piece in enumerate(body):
+                self._socket.sendall(piece)
+                if number:
+                    self._note_progress()
+        except ConnectionError:
+            return False  # The server may have sent an error before it closed the connection.
+        return True
+
+    def _receive(
+        self, response: Response, head: bytes, consume: Callable[[bytes], None] | None
+    ) -> bool:
+        """Read a response, and return whether the connection can be reused."""
+        parser = httptools.HttpResponseParser(response)  # type: ignore[arg-type, unused-ignore]
+        self.first_byte_s = 0.0
+        buffered_bytes = unreported_bytes = 0
+        # Waiting first saves a failed read, and keeps a fast connection from starving the others.
+        socket.wait(self._readable, self._timeout_s)
+        while count := self._socket.recv_into(_BUFFER):
+            parser.feed_data(_BUFFER[:count])
+            response.status = parser.get_status_code()
+            buffered_bytes += count
+            if response.pieces and consume is not None and response.status < 300:
+                self.first_byte_s = self.first_byte_s or time.perf_counter()
+                for piece in response.pieces:
+                    consume(piece)
+                response.pieces.clear()
+                buffered_bytes = 0
+            if response.status < 200:
+                response.has_headers = response.is_complete = False
+            if response.is_complete or (response.has_headers and head.startswith(b"HEAD ")):
+                is_closing = "close" in response.header(b"connection").lower()
+                return not is_closing and parser.get_http_version() == "1.1"
+            if buffered_bytes > _BUFFERED_BYTES_MAX:
+                raise S3Error("OversizedResponse")
+            unreported_bytes += count
+            if unreported_bytes >= PIECE_BYTES_MAX:
+                unreported_bytes = 0
+                self._note_progress()
+        is_framed = response.header(b"content-length") or response.header(b"transfer-encoding")
+        if is_framed or not response.has_headers:
+            raise ConnectionResetError
+        return False
+
+    def _note_progress(self) -> None:
+        self._on_progress()
+        gevent.sleep(0)

@@ -1,0 +1,207 @@
+"""The simulated users that perform the operation mix of a workload."""
+
+from __future__ import annotations
+
+import itertools
+import math
+import random
+from abc import ABC, abstractmethod
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from loadtests.distributions import GOLDEN_RATIO, Weighted
+from loadtests.generator.client import Payload, S3Client
+from loadtests.generator.keyspace import DIRECTORY_KEYS, Keyspace
+from loadtests.generator.meter import Meter, Request, RequestFailed
+from loadtests.generator.transport import S3Error, Transport
+from loadtests.generator.verification import VerifiedRead, verify_head, verify_listing
+from loadtests.recording import CHECK
+from loadtests.workload import REQUEST_NAMES
+from rucket_platform.clients.connection import Connection
+
+if TYPE_CHECKING:
+    from loadtests.contents import ObjectContent
+    from loadtests.generator.verification import Allowed
+    from loadtests.plan import Plan
+    from rucket_platform.targets.target import Account
+
+_DELETES_PER_CHECK = 10
+_PAGE_SIZE = 100
+
+
+class WorkerContext:
+    """The state shared by all users of a worker."""
+
+    def __init__(self, plan: Plan, account: Account) -> None:
+        self.plan = plan
+        self.account = account
+        self.rng = random.Random(plan.number)
+        self.meter = Meter(plan.endpoints)
+        self.keys = Keyspace(plan.workload, f"{plan.prefix}{plan.number}/", self.rng)
+        self.endpoints = itertools.cycle(self.rng.sample(plan.endpoints, len(plan.endpoints)))
+        self.user_numbers = itertools.count()
+        self.operation_numbers = itertools.count()
+        self.delete_numbers = itertools.count()
+
+    def client(self, endpoint: str) -> S3Client:
+        """Create a client with its own connection."""
+        plan, account = self.plan, self.account
+        connection = Connection(
+            endpoint,
+            plan.s3_region,
+            account.access_key_id,
+            account.secret_access_key,
+            session_token=account.session_token,
+        )
+        on_progress = partial(self.meter.note_progress, endpoint)
+        transport = Transport(endpoint, plan.authority, plan.timeout_s, on_progress)
+        return S3Client(connection, plan.bucket, transport)
+
+
+class S3User(ABC):
+    """Sends one request at a time. A failed request raises `RequestFailed`."""
+
+    def __init__(self, work: WorkerContext) -> None:
+        self.work = work
+        self.name = f"{work.plan.number}-{next(work.user_numbers)}"
+        self._clients = {endpoint: work.client(endpoint) for endpoint in work.plan.endpoints}
+        self._endpoint = work.plan.endpoints[0]
+        self._due_s = math.inf
+        self.s3 = self._clients[self._endpoint]
+
+    def prepare(self, due_s: float = math.inf) -> None:
+        """Select the endpoint and the intended start of the next operation."""
+        self._due_s = due_s
+        self._endpoint = next(self.work.endpoints)
+        self.s3 = self._clients[self._endpoint]
+
+    @abstractmethod
+    def operate(self) -> None:
+        """Perform the next operation of the workload."""
+
+    def close(self) -> None:
+        """Close the user's connections."""
+        for client in self._clients.values():
+            client.transport.close()
+
+    def timed(self, name: str, size_bytes: int = 0) -> Request:
+        """Return a context that times a request. An operation's first request includes its wait."""
+        due_s, self._due_s = self._due_s, math.inf
+        return Request(self.work.meter, name, self._endpoint, due_s, size_bytes)
+
+    def read(
+        self, name: str, key: str, allowed: Allowed, span: range | None = None, version_id: str = ""
+    ) -> None:
+        """Read an object or a range, and verify every byte."""
+        with self.timed(name) as request:
+            size_bytes = VerifiedRead(key, allowed, span).run(self.s3, version_id)
+            if size_bytes is not None:
+                request.size_bytes = size_bytes
+                request.first_byte_s = self.s3.transport.first_byte_s
+                self.work.meter.recording.verified_reads += 1
+
+
+class MixUser(S3User):
+    """Performs the operations of a mix on the worker's key space."""
+
+    def __init__(self, work: WorkerContext) -> None:
+        super().__init__(work)
+        self._keys = work.keys
+        self._mix = Weighted(work.plan.workload.mix)
+
+    def operate(self) -> None:
+        """Perform the next operation. If no object is available for it, write an object."""
+        keys = self._keys
+        kind = self._mix.at(next(self.work.operation_numbers) * GOLDEN_RATIO)
+        name = REQUEST_NAMES[kind]
+        if kind == "create":
+            self.write(keys.add())
+        elif kind == "put" or (index := keys.choose(is_for_change=kind == "delete")) is None:
+            self.write(keys.choose_for_write())
+        elif kind == "get":
+            self.read(name, keys.key(index), self._allowed(index))
+        elif kind == "range":
+            self.read(name, keys.key(index), self._allowed(index), self._random_span(index))
+        elif kind == "head":
+            with self.timed(name):
+                verify_head(self.s3, keys.key(index), self._allowed(index))
+        elif kind == "delete":
+            self._delete(index)
+        else:
+            self._list(name, index, "/" if kind == "folders" else "")
+
+    def check(self, index: int) -> None:
+        """Verify a key with a read that is not measured."""
+        self.read(CHECK, self._keys.key(index), self._allowed(index))
+
+    def write(self, index: int) -> None:
+        """Write new content to a key."""
+        key, change, is_acknowledged = self._keys.key(index), self._keys.begin(index), False
+        content = change.content
+        assert content is not None
+        try:
+            if content.size_bytes > self.work.plan.workload.part_size:
+                self._upload_in_parts(key, content)
+            else:
+                body = Payload(content.pieces(key, 0, content.size_bytes))
+                with self.timed("PutObject", body.size_bytes):
+                    self.s3.put(key, body)
+            is_acknowledged = True
+        finally:
+            self._keys.finish(index, change, is_acknowledged=is_acknowledged)
+
+    def _upload_in_parts(self, key: str, content: ObjectContent) -> None:
+        part_size = self.work.plan.workload.part_size
+        with self.timed("CreateMultipartUpload"):
+            upload_id = self.s3.create_upload(key)
+        etags = []
+        try:
+            for number, start in enumerate(range(0, content.size_bytes, part_size), 1):
+                part = Payload(content.pieces(key, start, start + part_size))
+                with self.timed("UploadPart", part.size_bytes):
+                    etags.append(self.s3.upload_part(key, upload_id, number, part))
+            with self.timed("CompleteMultipartUpload"):
+                self.s3.complete_upload(key, upload_id, etags)
+        except RequestFailed:
+            with suppress(S3Error):  # The cleanup after the run tries again.
+                self.s3.abort_upload(key, upload_id)
+            raise
+
+    def _delete(self, index: int) -> None:
+        change, is_acknowledged = self._keys.begin(index, is_delete=True), False
+        try:
+            with self.timed("DeleteObject"):
+                self.s3.delete(self._keys.key(index))
+            is_acknowledged = True
+        finally:
+            self._keys.finish(index, change, is_acknowledged=is_acknowledged)
+        if next(self.work.delete_numbers) % _DELETES_PER_CHECK == 0:
+            self.check(index)
+
+    def _list(self, name: str, index: int, delimiter: str) -> None:
+        keys, first = self._keys, index - index % DIRECTORY_KEYS
+        before = keys.acknowledged[first : first + DIRECTORY_KEYS]
+        with self.timed(name):
+            listed = self.s3.list_names(keys.directory(index), delimiter, _PAGE_SIZE)
+            required, allowed = set(), set()
+            indexes = range(first, min(first + DIRECTORY_KEYS, len(keys.acknowledged)))
+            for neighbor, since in itertools.zip_longest(indexes, before):
+                key = keys.key(neighbor)
+                entry = key[: key.rindex("/") + 1] if delimiter else key
+                contents = keys.allowed(neighbor, since) if since else [None]
+                if all(contents):
+                    required.add(entry)
+                # Without `since`, the key was added during the request.
+                if any(contents) or not since:
+                    allowed.add(entry)
+            verify_listing(keys.directory(index), listed, required, allowed)
+
+    def _allowed(self, index: int) -> Allowed:
+        return partial(self._keys.allowed, index, self._keys.acknowledged[index])
+
+    def _random_span(self, index: int) -> range:
+        content = self._keys.acknowledged[index].content
+        assert content is not None
+        first = self.work.rng.randrange(content.size_bytes)
+        return range(first, self.work.rng.randrange(first, content.size_bytes) + 1)

@@ -1,0 +1,256 @@
+"""The command-line options that define a load test."""
+
+from __future__ import annotations
+
+import argparse
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from loadtests.errors import LoadTestError
+from loadtests.execution import LoadTest
+from loadtests.rate_search import RateSearch
+from loadtests.shapes import ShapeName
+from loadtests.thresholds import PERCENTILES, TOTAL, Limits, percentile_limit, read_thresholds
+from loadtests.tunnel import LOOPBACK
+from loadtests.worker_processes import Placement
+from loadtests.workload import PROFILES, REQUEST_NAMES
+from loadtests.workload_file import load_workload
+from rucket_platform.command_line import positive_int
+from rucket_platform.targets.selection import add_options
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+MASTER_PORT = 5557
+_USERS, _USERS_AT_FIXED_RATE = 16, 128
+
+
+def number(minimum: float, maximum: float) -> Callable[[str], float]:
+    """Return a parser for option values within the given limits."""
+
+    def parse(text: str) -> float:
+        with suppress(ValueError):
+            if minimum <= float(text) <= maximum:
+                return float(text)
+        raise argparse.ArgumentTypeError(f"expected a number from {minimum:,} to {maximum:,}")
+
+    return parse
+
+
+_POSITIVE = number(0.001, 10_000_000)
+
+
+def address(text: str) -> tuple[str, int]:
+    """Parse `HOST` or `HOST:PORT`."""
+    host, colon, port = text.partition(":")
+    if not host or (colon and not (port.isdecimal() and 0 < int(port) < 2**16)):
+        raise argparse.ArgumentTypeError(
+            "expected a host name or an IPv4 address with an optional port, such as 10.0.0.5:5557"
+        )
+    return host, int(port or MASTER_PORT)
+
+
+def add_run_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options of `run`."""
+    parser.set_defaults(latency_ms=None)
+    parser.add_argument(
+        "--shape",
+        type=ShapeName,
+        choices=list(ShapeName),
+        default=ShapeName.STEADY,
+        help="how the number of users changes over time (default: steady)",
+    )
+    parser.add_argument(
+        "--rate",
+        metavar="N",
+        type=_POSITIVE,
+        help="start N operations per second, and measure latency from each intended start",
+    )
+    parser.add_argument(
+        "--duration-s",
+        metavar="N",
+        type=positive_int,
+        default=30,
+        help="duration of the run, or of each step with `--shape knee` (default: 30)",
+    )
+    _add_shared_options(parser)
+
+
+def add_search_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options of `search`."""
+    parser.set_defaults(shape=ShapeName.STEADY)
+    parser.add_argument(
+        "--latency-ms", metavar="N", type=_POSITIVE, required=True, help="latency target"
+    )
+    parser.add_argument(
+        "--percentile",
+        choices=PERCENTILES,
+        default="99",
+        help="percentile that must meet the target (default: 99)",
+    )
+    parser.add_argument(
+        "--rate",
+        metavar="N",
+        type=_POSITIVE,
+        default=100.0,
+        help="operations per second of the first trial (default: 100)",
+    )
+    parser.add_argument(
+        "--max-rate", metavar="N", type=_POSITIVE, default=1e7, help="highest rate to try"
+    )
+    parser.add_argument(
+        "--duration-s",
+        metavar="N",
+        type=positive_int,
+        default=10,
+        help="duration of each trial (default: 10)",
+    )
+    _add_shared_options(parser)
+
+
+def _add_shared_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "profile", metavar="PROFILE|FILE", help=f"a workload file, or one of {', '.join(PROFILES)}"
+    )
+    parser.add_argument(
+        "--concurrency",
+        metavar="N",
+        type=positive_int,
+        help=f"number of users, each with one request at a time (default: {_USERS}, or "
+        f"{_USERS_AT_FIXED_RATE} per worker at a fixed rate)",
+    )
+    parser.add_argument(
+        "--report", metavar="DIR", type=Path, default=Path("dist/load"), help="default: dist/load"
+    )
+
+    add = parser.add_argument_group("workload", "these override the profile or file").add_argument
+    add("--size", dest="sizes", help="such as 4KiB, 1KiB..1MiB or 4KiB=9,8MiB=1")
+    add("--mix", help=f"weights such as get=9,put=1, for {', '.join(REQUEST_NAMES)}")
+    add("--objects", metavar="N", help="number of objects to preload")
+    add("--popularity", metavar="KIND", help="uniform, zipf or zipf:EXPONENT")
+    add("--part-size", metavar="SIZE", help="upload larger objects in parts of this size")
+    add("--bucket", metavar="NAME", help="existing bucket, in which the run uses only a new prefix")
+    add("--prefix", help="parent of the run's prefix")
+
+    add = parser.add_argument_group("verdict", "wrong data always fails the run").add_argument
+    add("--thresholds", metavar="FILE", type=Path, help="TOML file with pass/fail limits")
+    add(
+        "--max-error-share",
+        metavar="SHARE",
+        type=number(0, 1),
+        help="share of the requests that may fail (default: 0)",
+    )
+    add(
+        "--max-stall-s",
+        metavar="N",
+        type=_POSITIVE,
+        help="longest time for which an endpoint may make no progress (default: 5)",
+    )
+    add(
+        "--timeout-s",
+        metavar="N",
+        type=_POSITIVE,
+        default=30.0,
+        help="longest time for which a request may be idle or outlast the run (default: 30)",
+    )
+    add(
+        "--allow-skips",
+        action="store_true",
+        help="exit with 0 instead of 2 if the server does not support the workload",
+    )
+
+    add = parser.add_argument_group("load generators").add_argument
+    add(
+        "--workers",
+        metavar="N",
+        type=positive_int,
+        help="worker processes on this machine or on each SSH host (default: 1)",
+    )
+    add(
+        "--ssh",
+        metavar="HOST,...",
+        type=lambda text: text.split(","),
+        action="extend",
+        default=[],
+        help="run the workers on these hosts. RUCKET_SSH replaces the ssh command",
+    )
+    add("--remote-command", metavar="COMMAND", help="path of rucketctl on the SSH hosts")
+    add(
+        "--expect-workers",
+        metavar="N",
+        type=positive_int,
+        default=0,
+        help="wait for N workers that you start with the `worker` command",
+    )
+    add(
+        "--listen",
+        metavar="HOST:PORT",
+        type=address,
+        help=f"unauthenticated address for those workers (default: {LOOPBACK}:{MASTER_PORT})",
+    )
+    add_options(parser)
+    parser.epilog = "To spread the load over several nodes, pass --endpoint URL,URL."
+
+
+def load_test(options: argparse.Namespace) -> LoadTest:
+    """Return the load test that the options describe.
+
+    Raises:
+        LoadTestError: A file is invalid, or the options contradict each other.
+    """
+    placement = _placement(options)
+    default_users = _USERS_AT_FIXED_RATE * placement.count if options.rate else _USERS
+    concurrency = options.concurrency or default_users
+    workload = load_workload(options.profile, vars(options))
+    if options.rate and options.shape not in (ShapeName.STEADY, ShapeName.SOAK):
+        raise LoadTestError(f"--shape {options.shape} varies the load, so it cannot have a --rate.")
+    if options.rate and concurrency < placement.count:
+        raise LoadTestError(
+            f"each worker needs a user. Pass --concurrency {placement.count} or more."
+        )
+    if 0 < workload.objects < placement.count:
+        if options.objects or options.profile not in PROFILES:
+            raise LoadTestError(
+                f"each worker needs an object. Pass --objects {placement.count} or more."
+            )
+        workload = replace(workload, objects=placement.count)
+    if (workload.bucket or options.ssh) and not (options.endpoint or options.stack):
+        raise LoadTestError("an existing bucket or --ssh requires --endpoint or --stack.")
+    thresholds = read_thresholds(options.thresholds) if options.thresholds else {}
+    flags = {"error_share_max": options.max_error_share, "stall_s_max": options.max_stall_s}
+    search = None
+    if options.latency_ms:
+        search = RateSearch(options.percentile, options.latency_ms, options.rate, options.max_rate)
+        flags[percentile_limit(options.percentile)] = options.latency_ms
+    given = {name: value for name, value in flags.items() if value is not None}
+    return LoadTest(
+        name=Path(options.profile).stem,
+        workload=workload,
+        placement=placement,
+        thresholds=thresholds | {TOTAL: replace(thresholds.get(TOTAL, Limits()), **given)},
+        concurrency=concurrency,
+        duration_s=options.duration_s,
+        timeout_s=options.timeout_s,
+        shape=options.shape,
+        rate=options.rate,
+        search=search,
+    )
+
+
+def _placement(options: argparse.Namespace) -> Placement:
+    hosts, expected = tuple(host.strip() for host in options.ssh), options.expect_workers
+    if not all(hosts):
+        raise LoadTestError("--ssh contains an empty host name.")
+    if options.listen and not expected:
+        raise LoadTestError("--listen requires --expect-workers. Other workers need no open port.")
+    if options.remote_command and not hosts:
+        raise LoadTestError("--remote-command requires --ssh.")
+    return Placement(
+        per_machine=options.workers or (0 if expected and not hosts else 1),
+        hosts=hosts,
+        remote_command=options.remote_command or "rucketctl",
+        expected=expected,
+        listen=options.listen or (LOOPBACK, MASTER_PORT if expected else 0),
+    )

@@ -15,6 +15,12 @@
     random_plan          generates a random fault schedule from a seed
     overlapping          runs several faults concurrently
     deployment_stage     starts replicating regions behind an optional load balancer
+    drills               the scenarios that kill or partition deployed regions and nodes
+    stack_stage          prepares a deployed stack for a drill, and restores it
+    tailoring            adapts a scenario to the options and to the server's features
+    objectives           measures RPO and RTO
+    history_file         saves the clients' full history
+    session              runs the selected scenarios, each on the stage that it needs
     spare_replicas       checks that a cluster can lose any two nodes after a scenario
     convergence          checks that regions converge, and measures unreplicated writes
     workload             clients that send requests and record a history

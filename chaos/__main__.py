@@ -6,7 +6,7 @@ import argparse
 import random
 import sys
 import time
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,32 +14,31 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from chaos.cluster_stage import MEMBER_COUNTS, changing_cluster_stage, local_cluster_stage
-from chaos.deployment_stage import local_deployment_stage
+from chaos.cluster_stage import MEMBER_COUNTS
+from chaos.drills import DRILLS
 from chaos.errors import ChaosError
-from chaos.execution import RunResult, run_scenario
-from chaos.presentation import plan_lines, report_files, summary
+from chaos.execution import RunResult
+from chaos.presentation import overall_verdict, report_files
 from chaos.scenario import Requirement
 from chaos.scenarios import CLUSTER_NAMES, SCENARIOS
-from chaos.server_stage import external_stage, is_supported, local_stage, unmet_requirements
-from chaos.stage import Stage
+from chaos.server_stage import is_supported, unmet_requirements
+from chaos.session import Session
+from chaos.tailoring import with_node, with_objectives
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import PlatformError
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
-from rucket_platform.targets.reachability import check_reachable
-from rucket_platform.targets.selection import add_options, endpoint_target
-from rucket_platform.targets.stack import stack_hosts, stack_pods, stack_target
+from rucket_platform.targets.selection import add_options
 from rucket_platform.tools.progress import Progress
-from rucket_platform.tools.toxiproxy import ensure_toxiproxy
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from chaos.scenario import Scenario
-    from rucket_platform.targets.target import Target
 
 _ALL = "all"
+_OBJECTIVE_S_MAX = 240
+"""The limit of --max-rto-s. A fault on a deployed stack clears itself after five minutes."""
 _BUSY_LOAD_PER_CORE = 3.0
 
 
@@ -54,6 +53,8 @@ def _list(_: argparse.Namespace) -> int:
         print(f"{CLUSTER_NAMES.get(scenario.name, scenario.name):{width}}  {scenario.description}")
         if scenario.name in CLUSTER_NAMES:
             print(f"{'':{width}}  also named {scenario.name}")
+        if CLUSTER_NAMES.get(scenario.name, scenario.name) in DRILLS:
+            print(f"{'':{width}}  with --stack, runs against the deployed nodes instead")
         unmet = unmet_requirements(scenario, has_endpoint=False, has_command=False)
         for need in sorted(scenario.needs):
             note = ": not available here, so the scenario would be skipped" if need in unmet else ""
@@ -63,52 +64,88 @@ def _list(_: argparse.Namespace) -> int:
 
 def _run(options: argparse.Namespace) -> int:
     progress = Progress(Console(stderr=True))
-    chosen = _select_scenarios(options.scenarios)
-    if options.short:
-        chosen = [_shortened(scenario) for scenario in chosen]
+    chosen = _tailored(_select_scenarios(options.scenarios), options)
     check_folder(options.report)
-    target = _external_target(options, progress)
-    deployed = _deployed_stage(target, options, chosen, progress)
-    needs_proxy = not all(scenario.targets_stack or scenario.rebalance for scenario in chosen)
-    toxiproxy = ensure_toxiproxy(progress) if needs_proxy else Path()
+    session = Session(options, chosen, progress)
+    if (nodes := session.persistent_nodes(chosen)) and not options.yes:
+        _confirm(options.stack, nodes)
     seeds = options.seed or _parse_seeds(str(random.SystemRandom().getrandbits(32)))
     started = datetime.now(UTC).isoformat(timespec="seconds")
     started_s = time.monotonic()
     results = []
-    has_failed = False
     for seed in seeds:
         for scenario in chosen:
             planned = _with_random_faults(scenario, seed, options.members)
             if len(seeds) > 1:
                 planned = replace(planned, name=f"{scenario.name} (seed {seed})")
             try:
-                result = _run_or_skip(planned, target, deployed, options, toxiproxy, seed, progress)
+                result = session.run(planned, seed)
             except PlatformError as error:
-                if len(seeds) == 1:
+                if len(seeds) * len(chosen) == 1 or _follows_interrupt(error):
                     raise
-                has_failed = True  # The results of the remaining runs are still useful.
-                result = RunResult(
-                    planned,
-                    seed,
-                    skipped=f"the run could not be evaluated because of an error: {error}",
-                )
+                # The results of the other runs are still useful.
+                reason = f"the run could not be evaluated because of an error: {error}"
+                result = RunResult(planned, seed, skipped=reason, is_error=True)
             results.append(result)
             _print_status(result)
-    name = target.name if target is not None else "Rucket"
-    files = report_files(name, started, time.monotonic() - started_s, results)
+    verdict = overall_verdict(results, allow_skips=options.allow_skips)
     # Print the summary first, in case writing the report fails.
     text = f"seed {seeds[0]}" if len(seeds) == 1 else f"seeds {seeds[0]} to {seeds[-1]}"
-    print(f"{summary(results)} ({text})", flush=True)
+    print(f"{verdict.sentence} ({text})", flush=True)
+    files = report_files(
+        session.name,
+        started,
+        time.monotonic() - started_s,
+        results,
+        product=session.product,
+        allow_skips=options.allow_skips,
+    )
     write_folder(options.report, files)
     progress.log(f"report: {options.report / 'index.html'}")
+    if verdict.exit_code == ExitCode.UNJUDGED:
+        raise ChaosError(_reason_for_no_verdict(results))
+    return verdict.exit_code
+
+
+def _follows_interrupt(error: BaseException | None) -> bool:
+    """Return whether an error occurred during the cleanup after an interrupt."""
+    return error is not None and (
+        isinstance(error, KeyboardInterrupt) or _follows_interrupt(error.__context__)
+    )
+
+
+def _reason_for_no_verdict(results: Sequence[RunResult]) -> str:
+    if errors := [result for result in results if result.is_error]:
+        return f"{errors[0].scenario.name}: {errors[0].skipped}"
     if all(result.skipped for result in results):
-        raise ChaosError(
+        return (
             "none of the selected scenarios can be run against this target. Run the `list` "
             "command to see their requirements."
         )
-    if not all(result.passed for result in results if not result.skipped):
-        return ExitCode.FAILED
-    return ExitCode.UNJUDGED if has_failed else ExitCode.PASSED
+    return "some of the requested scenarios did not run. Pass --allow-skips to accept that."
+
+
+def _tailored(chosen: list[Scenario], options: argparse.Namespace) -> list[Scenario]:
+    """Apply the options to the scenarios, and refuse an option that would have no effect."""
+    if options.stack is not None:
+        # `all` never includes a drill.
+        named = {CLUSTER_NAMES.get(name, name) for name in options.scenarios} & DRILLS.keys()
+        chosen = [
+            replace(DRILLS[name], name=scenario.name)
+            if (name := CLUSTER_NAMES.get(scenario.name, scenario.name)) in named
+            else scenario
+            for scenario in chosen
+        ]
+    if options.node is not None:
+        aimed = [with_node(scenario, options.node, options.members) for scenario in chosen]
+        if not any(aimed):
+            raise ChaosError("--node needs a scenario whose faults hit one node, such as host-kill")
+        chosen = [new or old for new, old in zip(aimed, chosen, strict=True)]
+    if (options.max_rpo_s, options.max_rto_s) != (None, None):
+        if not any(Requirement.FRONT in scenario.needs for scenario in chosen):
+            raise ChaosError("--max-rpo-s and --max-rto-s need region-lost or region-lost-alone")
+        chosen = [with_objectives(one, options.max_rpo_s, options.max_rto_s) for one in chosen]
+    return [_shortened(scenario) for scenario in chosen] if options.short else chosen
 
 
 def _with_random_faults(scenario: Scenario, seed: int, member_count: int) -> Scenario:
@@ -137,48 +174,7 @@ def _select_scenarios(names: Sequence[str]) -> list[Scenario]:
             for scenario in SCENARIOS
             if not scenario.targets_stack or scenario.name in names
         ]
-    return [known[name] for name in names]
-
-
-def _external_target(options: argparse.Namespace, progress: Progress) -> Target | None:
-    if options.stack is not None:
-        target = stack_target(options.stack, options.region, progress)
-    elif options.endpoint is not None:
-        target = endpoint_target(options.endpoint, options.s3_region, options.users)
-    elif options.command is not None:
-        raise ChaosError(
-            "--command requires --endpoint. Set --endpoint to the address of the server that the "
-            "command starts."
-        )
-    else:
-        return None
-    if options.command is None:
-        check_reachable(target)
-    return target
-
-
-def _deployed_stage(
-    target: Target | None,
-    options: argparse.Namespace,
-    chosen: Sequence[Scenario],
-    progress: Progress,
-) -> Stage | None:
-    """Return a stage for the deployed stack.
-
-    If the stack file sets `data: keep`, the user must first confirm the fault injection.
-    """
-    if target is None or options.stack is None:
-        return None
-    needs = {need for scenario in chosen for need in scenario.needs}
-    hosts = (
-        stack_hosts(options.stack, options.region, progress) if Requirement.HOSTS in needs else ()
-    )
-    pods = stack_pods(options.stack, options.region, progress) if Requirement.PODS in needs else ()
-    persistent_nodes = [host.plan.host.name for host in hosts if host.keeps_data]
-    persistent_nodes += [pod.name for pod in pods if pod.keeps_data]
-    if persistent_nodes and not options.yes:
-        _confirm(options.stack, persistent_nodes)
-    return Stage(target, (), hosts=hosts, pods=pods)
+    return [known[name] for name in dict.fromkeys(names)]
 
 
 def _confirm(stack: str, hosts: Sequence[str]) -> None:
@@ -194,62 +190,27 @@ def _confirm(stack: str, hosts: Sequence[str]) -> None:
     if not sys.stdin.isatty():
         raise ChaosError(f"{warning}. Pass --yes to confirm")
     print(
-        f"{warning}. The scenarios kill processes, fill a disk and restart a node.", file=sys.stderr
+        f"{warning}. The scenarios can kill and restart nodes, cut links and fill disks.",
+        file=sys.stderr,
     )
-    if input("Type the name of the stack to continue: ").strip() != stack:
+    print("Type the name of the stack to continue: ", end="", file=sys.stderr, flush=True)
+    if sys.stdin.readline().strip() != stack:
         raise ChaosError(
             "the name that you typed does not match the stack's name, so no fault was injected"
         )
 
 
-def _run_or_skip(
-    scenario: Scenario,
-    target: Target | None,
-    deployed: Stage | None,
-    options: argparse.Namespace,
-    toxiproxy: Path,
-    seed: int,
-    progress: Progress,
-) -> RunResult:
-    command = options.command
-    unmet = unmet_requirements(
-        scenario,
-        has_endpoint=target is not None,
-        has_command=command is not None,
-        host_count=len(deployed.hosts) if deployed else 0,
-        pod_count=len(deployed.pods) if deployed else 0,
-    )
-    if unmet:
-        return RunResult(scenario, seed, skipped=f"needs {'; '.join(unmet)}")
-    typical_duration = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
-    if scenario.generate_faults is not None:
-        for line in (f"{scenario.name}: fault plan for seed {seed}", *plan_lines(scenario)):
-            progress.log(line)
-    with ExitStack() as stack:
-        stack.enter_context(progress.step(scenario.name, typical_duration=typical_duration))
-        if Requirement.DEPLOYMENT in scenario.needs:
-            stage = stack.enter_context(local_deployment_stage(scenario, toxiproxy))
-        elif scenario.rebalance is not None:
-            stage = stack.enter_context(changing_cluster_stage(scenario, scenario.rebalance))
-        elif Requirement.CLUSTER in scenario.needs:
-            count = max(options.members, scenario.member_count_min)
-            stage = stack.enter_context(local_cluster_stage(scenario, toxiproxy, count))
-        elif scenario.targets_stack:
-            assert deployed is not None, "a stack has hosts or pods"
-            stage = deployed
-        elif target is None:
-            stage = stack.enter_context(local_stage(scenario, toxiproxy))
-        else:
-            stage = stack.enter_context(external_stage(target, command, toxiproxy))
-        return run_scenario(scenario, stage, seed, progress)
-
-
 def _print_status(result: RunResult) -> None:
     if result.skipped:
-        print(f"SKIPPED {result.scenario.name}: {result.skipped}")
+        print(
+            f"{'ERROR' if result.is_error else 'SKIPPED'} {result.scenario.name}: {result.skipped}"
+        )
         return
     print(f"{'passed' if result.passed else 'FAILED'} {result.scenario.name}", flush=True)
-    if result.scenario.targets_stack:
+    for finding in result.findings:
+        if not finding.works:
+            print(f"    left out: {finding}")
+    if result.scenario.targets_stack and Requirement.DEPLOYMENT not in result.scenario.needs:
         for event in result.events:
             ready_after_s = event.end_s - event.repair_start_s
             print(
@@ -257,6 +218,8 @@ def _print_status(result: RunResult) -> None:
                 "recovery"
             )
     for verdict in result.verdicts:
+        if verdict.figures:
+            print(f"    {verdict.observed}", flush=True)
         if verdict.guarantee == "recovery" and result.scenario.targets_stack and verdict.passed:
             print(
                 f"    recovery time after the fault: {verdict.observed}",
@@ -283,6 +246,13 @@ def _parse_seeds(text: str) -> range:
     )
 
 
+def _parse_objective(text: str) -> float:
+    with suppress(ValueError):
+        if 0 <= float(text) <= _OBJECTIVE_S_MAX:
+            return float(text)
+    raise argparse.ArgumentTypeError(f"{text} is not a number from 0 to {_OBJECTIVE_S_MAX}")
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=harness_command("chaos", "chaos"), description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
@@ -294,8 +264,8 @@ def _parser() -> argparse.ArgumentParser:
         "scenarios",
         nargs="+",
         metavar="SCENARIO",
-        help="scenario names, or `all`. The host-* and pod-* scenarios inject faults into a "
-        "deployed stack, and run only if you name them explicitly",
+        help="scenario names, or `all`. Scenarios that inject faults into the nodes of a "
+        "deployed stack run only if you name them explicitly",
     )
     run.add_argument("--report", metavar="DIR", type=Path, default=Path("dist/chaos"))
     run.add_argument(
@@ -319,6 +289,27 @@ def _parser() -> argparse.ArgumentParser:
         metavar="N[..M]",
         help="seed for the workload and for random faults. A range such as 1..50 runs once per "
         "seed",
+    )
+    run.add_argument(
+        "--node",
+        metavar="NAME",
+        help="target of the faults that hit one node: a node's name, `leader` or `follower`",
+    )
+    for flag, meaning in (
+        ("--max-rpo-s", "age of the oldest write that a lost region may not have replicated"),
+        ("--max-rto-s", "time that clients may need to fail over from a lost region"),
+    ):
+        run.add_argument(flag, metavar="SECONDS", type=_parse_objective, help=meaning)
+    run.add_argument(
+        "--conditional-writes",
+        choices=("auto", "on", "off"),
+        default="auto",
+        help="`auto` probes servers other than Rucket, and omits the conditions that do not work",
+    )
+    run.add_argument(
+        "--allow-skips",
+        action="store_true",
+        help="do not exit with 2 if the target or this machine cannot run some of the scenarios",
     )
     add_options(run)
     run.add_argument(

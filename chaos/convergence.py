@@ -13,12 +13,16 @@ from botocore.exceptions import BotoCoreError, ClientError
 from chaos.bodies import write_id_of
 from chaos.errors import ChaosError
 from rucket_platform.clients.listings import pages_of
+from rucket_platform.targets.cleanup import remove_bucket
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from mypy_boto3_s3.client import S3Client
+
+    from rucket_platform.clients.connection import Connection
+    from rucket_platform.tools.progress import Progress
 
     BucketView = Mapping[str, object]
     """A region's view of a bucket: the reported attributes of each entry, by name."""
@@ -99,6 +103,24 @@ def await_convergence(clients: Sequence[S3Client], bucket: str, timeout_s: float
         if after_s > timeout_s:
             return Convergence(after_s, len(listings[0]), tuple(differences))
         time.sleep(_PAUSE_S)
+
+
+def remove_replicated_bucket(
+    connection: Connection, clients: Sequence[S3Client], bucket: str, progress: Progress
+) -> None:
+    """Delete a bucket once the regions agree, because a late write would bring it back."""
+
+    def is_gone(client: S3Client) -> bool:
+        try:
+            client.head_bucket(Bucket=bucket)
+        except _ERRORS as error:
+            return isinstance(error, ClientError) and error.response["Error"]["Code"] == "404"
+        return False
+
+    poll(lambda: not count_differences(clients, bucket), timeout_s=_BUCKET_TIMEOUT_S)
+    remove_bucket(connection, bucket, progress)
+    if not poll(lambda: all(map(is_gone, clients)), timeout_s=_BUCKET_TIMEOUT_S):
+        progress.log(f"the test bucket {bucket} may remain in some regions")
 
 
 def count_differences(clients: Sequence[S3Client], bucket: str) -> int:

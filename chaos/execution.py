@@ -7,13 +7,21 @@ import secrets
 import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.convergence import await_bucket, await_convergence, count_differences, versions_of
+from chaos.convergence import (
+    await_bucket,
+    await_convergence,
+    count_differences,
+    remove_replicated_bucket,
+    versions_of,
+)
 from chaos.errors import ChaosError
 from chaos.group import member_name
+from chaos.history_file import history_file
 from chaos.overlapping import run_overlapping
 from chaos.redundancy_verdicts import check_redundancy
 from chaos.scenario import Event, Requirement
@@ -21,8 +29,10 @@ from chaos.spare_replicas import await_spare_replicas
 from chaos.verdicts import Verdict, evaluate
 from chaos.watched_objects import WatchedObjects
 from chaos.workload import Clients, connect, keys_of
+from rucket_platform.clients.s3 import bucket_location
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError
+from rucket_platform.targets.capabilities import is_not_supported
 from rucket_platform.targets.cleanup import remove_bucket
 from rucket_platform.wait import poll
 
@@ -34,6 +44,7 @@ if TYPE_CHECKING:
     from chaos.scenario import Fault, PlannedFault, Scenario
     from chaos.stage import Stage
     from rucket_platform.histories.availability import Attempt
+    from rucket_platform.targets.capabilities import Finding
     from rucket_platform.tools.progress import Progress
 
 _READY_TIMEOUT_S = 60.0
@@ -48,6 +59,9 @@ class RunResult:
         logs: The log of each cluster node, by name, if a guarantee was violated.
         load_per_core: The one-minute load average per core. A value far above 1 explains slow
             starts and slow responses.
+        is_error: Whether `skipped` describes an error instead of an unmet requirement.
+        history: The content of the history file.
+        findings: The results of the capability probe, if it ran.
     """
 
     scenario: Scenario
@@ -58,6 +72,9 @@ class RunResult:
     skipped: str = ""
     logs: Mapping[str, bytes] = field(default_factory=dict)
     load_per_core: float = 0.0
+    is_error: bool = False
+    history: bytes = b""
+    findings: tuple[Finding, ...] = ()
 
     @property
     def passed(self) -> bool:
@@ -93,7 +110,7 @@ def run_scenario(
     direct_clients = [connect(connection, endpoint) for endpoint in endpoints]
     direct_client = direct_clients[0]
     try:
-        direct_client.create_bucket(Bucket=bucket)
+        direct_client.create_bucket(Bucket=bucket, **bucket_location(connection.s3_region))
     except (ClientError, BotoCoreError) as error:
         raise ChaosError(f"cannot create a bucket at {stage.target.endpoint}: {error}") from error
     try:
@@ -106,7 +123,10 @@ def run_scenario(
             await_bucket(direct_clients, bucket, is_versioned=scenario.load.is_versioned)
         return _run_and_evaluate(scenario, stage, direct_clients, bucket, seed, on_fault_end)
     finally:
-        remove_bucket(connection, bucket, progress)
+        if scenario.needs >= {Requirement.STACK, Requirement.DEPLOYMENT}:
+            remove_replicated_bucket(connection, direct_clients, bucket, progress)
+        else:
+            remove_bucket(connection, bucket, progress)
 
 
 def _run_and_evaluate(
@@ -118,25 +138,33 @@ def _run_and_evaluate(
     on_fault_end: Callable[[Event, Sequence[Attempt]], None],
 ) -> RunResult:
     connection = stage.target.connection()
-    clients = Clients(connection, stage.client_endpoints, bucket, scenario.load, seed)
+    clients = Clients(
+        stage.client_target.connection(), stage.client_endpoints, bucket, scenario.load, seed
+    )
     watched = None
     if scenario.rebalance is not None:
         watched = WatchedObjects(stage.cluster, bucket, scenario.rebalance)
         watched.write()
 
-    def check_before_recovery(fault: Fault) -> None:
+    measures_loss = Requirement.DEPLOYMENT in scenario.needs and not scenario.needs.isdisjoint(
+        {Requirement.FRONT, Requirement.STACK}
+    )
+
+    def check_before_recovery(_: Fault) -> None:
         records = clients.records
         if watched is not None:
             watched.await_moves()
-        elif Requirement.FRONT in scenario.needs and records.lost_writes is None:
-            (region,) = stage.group.chosen(fault.name)
+        elif measures_loss and records.lost_writes is None:
             acknowledged = list(records.versions.writes)
-            replicated = versions_of(direct_clients[next(stage.group.peers(region))], bucket)
+            # The first region is the one that fails.
+            replicated = {
+                version for client in direct_clients[1:] for version in versions_of(client, bucket)
+            }
             records.lost_writes = [
                 write for write in acknowledged if (write.key, write.version_id) not in replicated
             ]
             records.divergence_count = len(records.lost_writes)
-        elif Requirement.DEPLOYMENT in scenario.needs and Requirement.FRONT not in scenario.needs:
+        elif Requirement.DEPLOYMENT in scenario.needs and not measures_loss:
             records.divergence_count = count_differences(direct_clients, bucket)
 
     with ExitStack() as running:
@@ -191,7 +219,14 @@ def _run_and_evaluate(
     attempts = tuple(clients.records.attempts)
     load_per_core = os.getloadavg()[0] / (os.cpu_count() or 1)
     return RunResult(
-        scenario, seed, verdicts, tuple(events), attempts, logs=logs, load_per_core=load_per_core
+        scenario,
+        seed,
+        verdicts,
+        tuple(events),
+        attempts,
+        logs=logs,
+        load_per_core=load_per_core,
+        history=history_file(clients.records, events),
     )
 
 
@@ -209,7 +244,13 @@ def _try_enable_versioning(client: S3Client, bucket: str) -> str:
         client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
         response = client.put_object(Bucket=bucket, Key="kept")
     except ClientError as error:
-        return error.response["Error"]["Code"] or "with an error"
+        code, status = (
+            error.response["Error"]["Code"],
+            error.response["ResponseMetadata"]["HTTPStatusCode"],
+        )
+        if status >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_not_supported(code, status):
+            raise ChaosError(f"cannot enable versioning on the server: {error}") from error
+        return code or "with an error"
     except BotoCoreError as error:
         raise ChaosError(f"cannot enable versioning on the server: {error}") from error
     return (
@@ -233,7 +274,7 @@ def _run_fault_schedule(
         [(planned.start_s, 0, number) for number, planned in enumerate(scenario.faults)]
         + [(planned.end_s, 1, number) for number, planned in enumerate(scenario.faults)]
     )
-    started: dict[int, tuple[PlannedFault, float]] = {}
+    started: dict[int, tuple[PlannedFault, float, float]] = {}
     events: list[Event] = []
     delay_s = 0.0
     try:
@@ -243,20 +284,22 @@ def _run_fault_schedule(
                 planned = scenario.faults[number]
                 started_s = clients.now_s()
                 planned.fault.begin(stage)
-                started[number] = (planned, started_s)
+                started[number] = (planned, started_s, clients.now_s())
             else:
-                planned, started_s = started[number]
+                planned, started_s, active_s = started[number]
                 before_repair(planned.fault)
                 del started[number]
                 repair_start_s = clients.now_s()
                 planned.fault.end(stage)
                 ended_s = clients.now_s()
-                events.append(Event(planned.fault.name, started_s, repair_start_s, ended_s))
+                events.append(
+                    Event(planned.fault.name, started_s, repair_start_s, ended_s, active_s=active_s)
+                )
                 on_fault_end(events[-1])
                 delay_s = max(delay_s, ended_s - at_s)
     finally:
         with interrupts_deferred():
-            for planned, _ in started.values():
+            for planned, *_ in started.values():
                 with suppress(PlatformError):
                     planned.fault.end(stage)
     return events

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from chaos.host_faults import leader_of
+from chaos.group import NodeRole
+from chaos.host_faults import resolve_node
 
 if TYPE_CHECKING:
     from chaos.stage import Stage
@@ -14,19 +15,20 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BreakPod:
-    """Injects a fault into the leader's pod. The leader is determined when the fault starts."""
+    """Injects a fault into a pod, which is selected by name or role."""
 
     fault: PodFault
+    node: str = NodeRole.LEADER
 
     @property
     def name(self) -> str:
         """The label for this fault on the report's timeline."""
-        return f"leader's pod: {self.fault}"
+        return f"{self.node}'s pod: {self.fault}"
 
     def begin(self, stage: Stage) -> None:
-        """Inject the fault into the leader's pod."""
-        leader = leader_of(stage)
-        pod = next(pod for pod in stage.pods if pod.name == leader)
+        """Inject the fault."""
+        name = resolve_node(stage, self.node, [pod.name for pod in stage.pods])
+        pod = next(pod for pod in stage.pods if pod.name == name)
         stage.broken_pod.enter_context(pod.inject_fault(self.fault))
 
     def end(self, stage: Stage) -> None:

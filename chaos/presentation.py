@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from rucket_platform.histories.availability import percentile
@@ -12,6 +13,7 @@ from rucket_platform.reports.content import (
     Case,
     Chart,
     Facts,
+    Items,
     Log,
     Outcome,
     Report,
@@ -24,6 +26,7 @@ from rucket_platform.reports.content import (
 )
 from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import html
+from rucket_platform.targets.capabilities import capability_table
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,7 +38,7 @@ if TYPE_CHECKING:
 
 _FORMAT_VERSION = 1
 _POINTS_MAX = 3000
-_OVERVIEW = ("availability", "recovery", "a lost region")
+_OVERVIEW = ("availability", "recovery")
 """The guarantees shown in the overview table. Each scenario's section shows the full list."""
 _MS_PER_S = 1000
 _VISIBLE_REPAIR_MIN_S = 1.0
@@ -47,12 +50,28 @@ def report_files(
     duration_s: float,
     results: Sequence[RunResult],
     extra_sections: Sequence[Section] = (),
+    *,
+    product: str = "",
+    allow_skips: bool = False,
 ) -> dict[str, str | bytes]:
     """Return the report's files by name. Any additional sections appear at the top of the page."""
+    verdict = overall_verdict(results, allow_skips=allow_skips)
+    about = Facts(
+        (("server", product or None), ("started", started), ("took", f"{duration_s:.0f} s"))
+    )
+    sections = (
+        *extra_sections,
+        _overview(results),
+        *(_section(result) for result in results if not result.skipped),
+    )
+    cases = [case for result in results for case in _cases(result)]
+    if verdict.is_incomplete:  # Skips alone would look like a success.
+        cases.append(Case("chaos", "all scenarios ran", Outcome.ERROR, 0, verdict.sentence))
     return {
-        "index.html": html(_report(target, started, duration_s, results, extra_sections)),
-        "results.json": _json(target, started, results),
-        "junit.xml": junit_xml(case for result in results for case in _cases(result)),
+        "index.html": html(Report(f"Chaos: {target}", verdict, about, sections)),
+        "results.json": _json(target, product, started, results),
+        **{_history_name(result): result.history for result in results if result.history},
+        "junit.xml": junit_xml(cases),
         **{
             f"{result.scenario.name} {member}.log".replace(" ", "-"): log
             for result in results
@@ -71,6 +90,8 @@ def summary(results: Sequence[RunResult]) -> str:
         text += f"; failed: {', '.join(failed)}"
     if skipped:
         text += f", and {skipped} could not be run here"
+    if any(not finding.works for result in results for finding in result.findings):
+        text += ". Conditional writes that do not work on this server were left out"
     return text + "."
 
 
@@ -82,27 +103,17 @@ def plan_lines(scenario: Scenario) -> list[str]:
     ]
 
 
-def _report(
-    target: str,
-    started: str,
-    duration_s: float,
-    results: Sequence[RunResult],
-    extra_sections: Sequence[Section],
-) -> Report:
-    return Report(
-        title=f"Chaos: {target}",
-        verdict=Verdict(
-            passed=any(result.passed for result in results)
-            and all(result.passed for result in results if not result.skipped),
-            sentence=summary(results),
-        ),
-        about=Facts((("started", started), ("took", f"{duration_s:.0f} s"))),
-        sections=(
-            *extra_sections,
-            _overview(results),
-            *(_section(result) for result in results if not result.skipped),
-        ),
+def overall_verdict(results: Sequence[RunResult], *, allow_skips: bool = False) -> Verdict:
+    """Judge a run. `allow_skips` excuses unmet requirements, but not errors or an empty run."""
+    executed = [result for result in results if not result.skipped]
+    is_incomplete = not executed or any(
+        result.is_error or (result.skipped and not allow_skips) for result in results
     )
+    return Verdict(all(result.passed for result in executed), summary(results), is_incomplete)
+
+
+def _history_name(result: RunResult) -> str:
+    return f"{result.scenario.name} history.jsonl.gz".replace(" ", "-")
 
 
 def _overview(results: Sequence[RunResult]) -> Section:
@@ -112,33 +123,39 @@ def _overview(results: Sequence[RunResult]) -> Section:
         observed = {verdict.guarantee: verdict.observed for verdict in result.verdicts}
         broken = ", ".join(verdict.guarantee for verdict in result.verdicts if not verdict.passed)
         figures = (observed.get(promise) for promise in _OVERVIEW)
-        rows.append((result.scenario.name, "no" if broken else "yes", *figures, broken or None))
+        objectives = next((one.observed for one in result.verdicts if one.figures), None)
+        rows.append(
+            (result.scenario.name, "no" if broken else "yes", *figures, objectives, broken or None)
+        )
     failed = frozenset(number for number, result in enumerate(executed) if not result.passed)
-    columns = ("scenario", "passed", *_OVERVIEW, "failed checks")
+    columns = ("scenario", "passed", *_OVERVIEW, "RPO and RTO", "failed checks")
     blocks = [Table("", columns, tuple(rows), failed)] if executed else []
     skipped = tuple((result.scenario.name, result.skipped) for result in results if result.skipped)
     if skipped:
         blocks.append(Table("Not run", ("scenario", "reason"), skipped))
+    if findings := {one.capability: one for result in results for one in result.findings}:
+        blocks.append(capability_table(findings))
     return Section("Scenarios", tuple(blocks))
 
 
 def _section(result: RunResult) -> Section:
     scenario = result.scenario
+    problems = tuple(f"{one.guarantee}: {line}" for one in result.verdicts for line in one.problems)
     blocks: list[Block] = [
         Text(scenario.description),
         _latency_chart(result),
         _rate_chart(result),
         Table(
             "",
-            ("check", "passed", "observed", "violations"),
+            ("check", "passed", "observed"),
             tuple(
-                (verdict.guarantee, verdict.passed, verdict.observed, "; ".join(verdict.problems))
-                for verdict in result.verdicts
+                (verdict.guarantee, verdict.passed, verdict.observed) for verdict in result.verdicts
             ),
             frozenset(
                 number for number, verdict in enumerate(result.verdicts) if not verdict.passed
             ),
         ),
+        *([Items(problems)] if problems else []),
         *(
             Log(
                 f"{verdict.guarantee}: client operations and their results",
@@ -157,6 +174,7 @@ def _section(result: RunResult) -> Section:
         Facts(
             (
                 ("seed", str(result.seed)),
+                ("history", _history_name(result) if result.history else None),
                 ("load", f"{scenario.duration_s:g} s"),
                 ("runnable processes per core", f"{result.load_per_core:.1f}"),
             )
@@ -188,7 +206,8 @@ def _latency_chart(result: RunResult) -> Chart:
     series = [
         _points(name, [a for a in chosen if a.name == name and not a.error]) for name in names
     ]
-    series.append(_points("failed", [attempt for attempt in chosen if attempt.error]))
+    failed = [attempt for attempt in result.attempts if attempt.error]
+    series.append(_points("failed", failed[:: max(1, len(failed) // _POINTS_MAX)]))
     return Chart(
         "Request latency and fault periods",
         "seconds",
@@ -206,6 +225,7 @@ def _points(name: str, attempts: Sequence[Attempt]) -> Series:
         tuple(attempt.started_s for attempt in attempts),
         tuple(max(attempt.duration_s * _MS_PER_S, 0.01) for attempt in attempts),
         SeriesStyle.POINTS,
+        is_failure=any(attempt.error for attempt in attempts),
     )
 
 
@@ -222,7 +242,13 @@ def _rate_chart(result: RunResult) -> Chart:
             Series(
                 "succeeded", axis, tuple(float(succeeded[s]) for s in seconds), SeriesStyle.STEPS
             ),
-            Series("failed", axis, tuple(float(failed[s]) for s in seconds), SeriesStyle.STEPS),
+            Series(
+                "failed",
+                axis,
+                tuple(float(failed[s]) for s in seconds),
+                SeriesStyle.STEPS,
+                is_failure=True,
+            ),
         ),
         _bands(result),
         height_px=260,
@@ -281,7 +307,15 @@ def _operations_table(attempts: Sequence[Attempt]) -> Table:
 def _cases(result: RunResult) -> list[Case]:
     name = result.scenario.name
     if result.skipped:
-        return [Case(name, "all", Outcome.SKIPPED, 0, result.skipped)]
+        return [
+            Case(
+                name,
+                "all",
+                Outcome.ERROR if result.is_error else Outcome.SKIPPED,
+                0,
+                result.skipped,
+            )
+        ]
     return [
         Case(
             name,
@@ -295,10 +329,11 @@ def _cases(result: RunResult) -> list[Case]:
     ]
 
 
-def _json(target: str, started: str, results: Sequence[RunResult]) -> str:
+def _json(target: str, product: str, started: str, results: Sequence[RunResult]) -> str:
     content = {
         "format_version": _FORMAT_VERSION,
         "target": target,
+        "product": product,
         "started": started,
         "scenarios": [
             {
@@ -306,6 +341,9 @@ def _json(target: str, started: str, results: Sequence[RunResult]) -> str:
                 "seed": result.seed,
                 "passed": result.passed,
                 "skipped": result.skipped,
+                "history": _history_name(result) if result.history else None,
+                "capabilities": [asdict(finding) for finding in result.findings],
+                **{name: value for one in result.verdicts for name, value in one.figures.items()},
                 "busy_share": round(result.load_per_core, 2),
                 "plan": [
                     [planned.fault.name, planned.start_s, planned.end_s]

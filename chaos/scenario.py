@@ -6,6 +6,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
+from rucket_platform.histories.history import Kind
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -23,6 +25,7 @@ class Requirement(StrEnum):
     FRONT = "a load balancer in front of the regions"
     HOSTS = "a stack with at least three nodes on hosts (--stack)"
     PODS = "a stack with at least three pods in Kubernetes (--stack)"
+    STACK = "a stack whose nodes are local processes or run on hosts"
     SMALL_DISK = "permission to mount a small disk (root)"
     LOOP_DISK = "permission to mount a disk image (root, ext4, a loop device)"
     SLOW_DISK = "disk write throttling (root, a loop device, cgroups with blkio or io)"
@@ -67,6 +70,7 @@ class Event:
         end_s: The time at which the repair finished.
         problem: The error, if the fault could not be injected or cleared.
         planned: The corresponding entry of a random plan.
+        active_s: The time at which the injection finished, if it was recorded.
     """
 
     name: str
@@ -75,6 +79,7 @@ class Event:
     end_s: float
     problem: str = ""
     planned: PlannedFault | None = None
+    active_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +96,9 @@ class Load:
         pause_s_max: The maximum random pause between a client's requests.
         has_retries: Whether clients use boto3's default retries and timeouts. Otherwise each
             request is sent once, because a retry would hide the outcome of the first attempt.
+        conditions: The kinds of conditional write that clients send.
+        fails_over: Whether clients use the first endpoint until it fails, and then the next.
+            Otherwise, each request goes to a random endpoint.
     """
 
     client_count: int = 6
@@ -101,6 +109,8 @@ class Load:
     has_metadata: bool = False
     pause_s_max: float = 0.02
     has_retries: bool = False
+    conditions: frozenset[Kind] = frozenset({Kind.CREATE, Kind.REPLACE})
+    fails_over: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +139,7 @@ class Hypothesis:
             fails.
         overlap_min: The minimum average number of concurrent operations on the same key.
             Without contention, ordering is not tested.
+        clock_skew_s: Writes in different regions must keep their order if they are this far apart.
     """
 
     baseline_success_share_min: float = 0.99
@@ -143,6 +154,7 @@ class Hypothesis:
     convergence_max_s: float = 60.0
     operation_count_min: int = 100
     overlap_min: float = 0.2
+    clock_skew_s: float = 0.01
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,5 +215,5 @@ class Scenario:
 
     @property
     def targets_stack(self) -> bool:
-        """Whether the scenario injects faults into the hosts or pods of a deployed stack."""
-        return not self.needs.isdisjoint({Requirement.HOSTS, Requirement.PODS})
+        """Whether the scenario injects faults into the nodes of a deployed stack."""
+        return not self.needs.isdisjoint({Requirement.HOSTS, Requirement.PODS, Requirement.STACK})

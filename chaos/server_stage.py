@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import subprocess
 import tempfile
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -55,6 +55,13 @@ class _CommandServer:
 
     def start(self) -> Target:
         """Start the server and wait until it responds."""
+        with suppress(TargetError):
+            check_reachable(self._target, retry_count=0)
+            raise ChaosError(
+                f"{self._target.endpoint} responds although --command is not running, so killing "
+                "the command would not affect the server. Stop the server, and pass a command that "
+                "runs it in the foreground."
+            )
         try:
             with interrupts_deferred():  # `stop` must know the process.
                 self._process = subprocess.Popen(
@@ -73,7 +80,7 @@ class _CommandServer:
             if process.poll() is not None:
                 raise ChaosError(f"{self._command[0]} exited with code {process.returncode}")
             try:
-                check_reachable(self._target)
+                check_reachable(self._target, retry_count=0)
             except TargetError as error:
                 last_errors[:] = [error]
                 return False

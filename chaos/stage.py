@@ -14,11 +14,13 @@ if TYPE_CHECKING:
     from chaos.changing_cluster import ChangingCluster
     from chaos.group import Group
     from rucket_platform.faults.disks import FillableDisk, SmallDisk
+    from rucket_platform.faults.guard import Guard
     from rucket_platform.faults.hosts import BreakableHost
     from rucket_platform.faults.loop_disks import LoopDisk
     from rucket_platform.faults.pods import BreakablePod
     from rucket_platform.faults.toxiproxy import Proxy
     from rucket_platform.targets.local_cluster import NodeLocation
+    from rucket_platform.targets.stack_regions import StackRegion
     from rucket_platform.targets.target import Target
 
 
@@ -34,6 +36,15 @@ class Environment:
     disk: SmallDisk | None = None
     loop_disk: LoopDisk | None = None
     clock_file: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Drill:
+    """A deployed region, the guard that injects its faults, and the endpoints for clients."""
+
+    region: StackRegion
+    guard: Guard
+    clients: Target
 
 
 @dataclass(slots=True)
@@ -60,13 +71,25 @@ class Stage:
     pods: tuple[BreakablePod, ...] = ()
     broken_pod: ExitStack = field(default_factory=ExitStack)
     _cluster: ChangingCluster | None = None
+    _drill: Drill | None = None
+
+    @property
+    def drill(self) -> Drill:
+        """The deployed region that receives the faults."""
+        assert self._drill is not None, "the scenario does not declare this requirement"
+        return self._drill
+
+    @property
+    def client_target(self) -> Target:
+        """The credentials and the CA for `client_endpoints`."""
+        return self._drill.clients if self._drill else self.target
 
     @property
     def client_endpoints(self) -> tuple[str, ...]:
         """The endpoints for clients: the load balancer, the proxies or the servers themselves."""
         if self._load_balancer:
             return (self._load_balancer,)
-        return tuple(proxy.endpoint for proxy in self.proxies) or self.target.endpoints
+        return tuple(proxy.endpoint for proxy in self.proxies) or self.client_target.endpoints
 
     @property
     def proxy(self) -> Proxy:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from chaos.objectives import rpo_s, rto_s
 from chaos.scenario import Requirement
 from chaos.workload import READS, keys_of
 from rucket_platform.histories.availability import recovery_s, success_rate
@@ -37,8 +38,8 @@ _READ_CUTOFF_S = 1.0
 Reads that start within this margin are ignored, because clearing the fault may stop the server.
 """
 _EVIDENCE_LINES_MAX = 40
-_TIMESTAMP_TOLERANCE_S = 0.01
-"""Writes in different regions have a guaranteed order only if they are at least this far apart."""
+_INSTANT_FAULT_S = 1.0
+"""A fault without a duration, such as a killed process, counts as active for this long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +50,7 @@ class Verdict:
         observed: A short summary of the measurements.
         problems: A line for each violation.
         evidence: The operations around the first violation on each key, one per line.
+        figures: Measurements for `results.json`. None stands for "never".
     """
 
     guarantee: str
@@ -56,6 +58,7 @@ class Verdict:
     observed: str
     problems: tuple[str, ...] = ()
     evidence: tuple[str, ...] = ()
+    figures: Mapping[str, float | None] = field(default_factory=dict)
 
 
 def evaluate(
@@ -66,22 +69,29 @@ def evaluate(
     histories: dict[str, list[Operation]] = {key: [] for key in keys_of(scenario.load)}
     histories |= records.history.by_key()
     if records.convergence is not None:
+        is_partition = (
+            Requirement.STACK in scenario.needs and Requirement.FRONT not in scenario.needs
+        )
         return (
-            _check_durability(histories, _TIMESTAMP_TOLERANCE_S),
+            _check_durability(records, histories, scenario.hypothesis.clock_skew_s),
             _check_atomicity(records),
             *([_check_replicated_versions(records)] if scenario.load.is_versioned else []),
             _check_convergence(scenario, records.convergence, records.divergence_count),
             *(
-                [_check_region_loss(scenario, records, events)]
+                [
+                    _check_partition(records, events[0])
+                    if is_partition
+                    else _check_region_loss(scenario, records, events)
+                ]
                 if records.lost_writes is not None
                 else []
             ),
-            _check_availability(scenario, records, healed_s),
+            _check_availability(scenario, records, events),
             _check_recovery(scenario, records, events),
             _check_workload(scenario, records, histories, healed_s),
         )
     return (
-        _check_durability(histories),
+        _check_durability(records, histories),
         _check_atomicity(records),
         _check_linearizability(histories),
         _check_listings(records, histories),
@@ -94,7 +104,7 @@ def evaluate(
             else []
         ),
         *([_check_no_internal_errors(records)] if Requirement.CLUSTER in scenario.needs else []),
-        _check_availability(scenario, records, healed_s),
+        _check_availability(scenario, records, events),
         *(
             [_check_reads(scenario, records, events)]
             if scenario.hypothesis.fault_read_share_min
@@ -114,7 +124,7 @@ def verdict_of(guarantee: str, problems: Sequence[str], observed: str) -> Verdic
 
 
 def _check_durability(
-    histories: Mapping[str, Sequence[Operation]], tolerance_s: float = 0.0
+    records: ClientRecords, histories: Mapping[str, Sequence[Operation]], tolerance_s: float = 0.0
 ) -> Verdict:
     """Check that the final read of each key reflects the last acknowledged change.
 
@@ -124,17 +134,22 @@ def _check_durability(
         histories: The operations on each key.
         tolerance_s: Two changes must be at least this far apart for their order to be checked.
     """
-    problems = []
+    problems = [
+        f"key {key} could not be read through {endpoint} after the faults"
+        for endpoint, values in records.final_values.items()
+        for key in histories
+        if key not in values
+    ]
     acknowledged = 0
     for key, history in histories.items():
         changes = [operation for operation in history if operation.kind is not Kind.READ]
         done = [operation for operation in changes if operation.outcome is OperationOutcome.DONE]
         acknowledged += len(done)
         reads = [operation for operation in history if operation.kind is Kind.READ]
-        if not done or not reads:
+        if not done:
             continue
-        last = max(reads, key=lambda read: read.started_s)
-        if last.started_s < max(change.ended_s for change in done):
+        last = max(reads, key=lambda read: read.started_s, default=None)
+        if last is None or last.started_s < max(change.ended_s for change in done):
             problems.append(f"key {key} could not be read after its last acknowledged change")
             continue
         newest_start_s = max(change.started_s for change in done) - tolerance_s
@@ -149,6 +164,8 @@ def _check_durability(
                 f"key {key} has the final value {last.values[0]}, but it should have one of "
                 f"these values: {sorted(map(str, admissible))}"
             )
+    if not acknowledged:
+        problems.append("no change was acknowledged, so durability was not tested")
     return verdict_of("durability", problems, f"{acknowledged} acknowledged changes")
 
 
@@ -189,6 +206,8 @@ def _check_listings(
     records: ClientRecords, histories: Mapping[str, Sequence[Operation]]
 ) -> Verdict:
     problems = listing_problems(records.listings, histories)
+    if not records.listings:
+        problems.append("no listing succeeded, so listings were not tested")
     return verdict_of("listings", problems, f"{len(records.listings)} listings")
 
 
@@ -301,30 +320,59 @@ def _check_region_loss(
     assert records.lost_writes is not None, "the lost writes were counted earlier"
     event = events[0]  # The first fault to be cleared. The network may be restored later.
     hypothesis = scenario.hypothesis
-    loss_s = max((event.start_s - write.ended_s for write in records.lost_writes), default=0.0)
-    before_repair = [
-        attempt for attempt in records.attempts if attempt.ended_s < event.repair_start_s
-    ]
-    failover_s = recovery_s(before_repair, event.start_s)
+    loss_s = rpo_s(records.lost_writes, event.start_s)
+    failover_s = rto_s(records.attempts, event)
     problems = []
     if loss_s > hypothesis.loss_s_max:
         problems.append(
-            f"when the region failed, it lost up to {loss_s:.1f} s of recently acknowledged "
-            f"writes. This exceeds the limit of {hypothesis.loss_s_max:.0f} s"
+            f"when the region failed, it lost up to {loss_s:.2f} s of recently acknowledged "
+            f"writes. This exceeds the limit of {hypothesis.loss_s_max:g} s"
         )
-    if failover_s > hypothesis.failover_max_s:
+    if failover_s == math.inf:
+        problems.append("clients did not fail over while the region was down")
+    elif failover_s > hypothesis.failover_max_s:
         problems.append(
-            f"requests were still failing {failover_s:.1f} s after the region was lost, but the "
-            f"limit is {hypothesis.failover_max_s:.0f} s"
+            f"clients were served again {failover_s:.2f} s after the region was lost, but the "
+            f"limit is {hypothesis.failover_max_s:g} s"
         )
-    observed = (
-        f"RPO {max(loss_s, 0):.2f} s, RTO {failover_s:.2f} s, {len(records.lost_writes)} "
-        "acknowledged writes not replicated"
+    return _objectives_verdict(
+        "a lost region", problems, loss_s, failover_s, len(records.lost_writes)
     )
-    return verdict_of("a lost region", problems, observed)
 
 
-def _check_availability(scenario: Scenario, records: ClientRecords, healed_s: float) -> Verdict:
+def _check_partition(records: ClientRecords, event: Event) -> Verdict:
+    """Check that a partition held. The RPO is the loss if the region had then failed."""
+    unreplicated = records.lost_writes or []
+    loss_s = rpo_s(unreplicated, event.start_s)
+    problems = []
+    if loss_s < (event.repair_start_s - max(event.start_s, event.active_s)) / 2:
+        problems.append("the region's writes did not pile up, so the partition was not in effect")
+    has_errors = any(
+        attempt.error and event.start_s <= attempt.started_s < event.repair_start_s
+        for attempt in records.attempts
+    )
+    downtime_s = rto_s(records.attempts, event) if has_errors else 0.0
+    return _objectives_verdict("a partition", problems, loss_s, downtime_s, len(unreplicated))
+
+
+def _objectives_verdict(
+    guarantee: str, problems: Sequence[str], loss_s: float, downtime_s: float, write_count: int
+) -> Verdict:
+    has_resumed = downtime_s < math.inf
+    rto = f"{downtime_s:.2f} s" if has_resumed else "longer than the fault"
+    observed = f"RPO {loss_s:.2f} s, RTO {rto}, {write_count} acknowledged writes not replicated"
+    figures = {
+        "rpo_s": loss_s,
+        "rto_s": downtime_s if has_resumed else None,
+        "unreplicated_writes": write_count,
+    }
+    return replace(verdict_of(guarantee, problems, observed), figures=figures)
+
+
+def _check_availability(
+    scenario: Scenario, records: ClientRecords, events: Sequence[Event]
+) -> Verdict:
+    healed_s = max(event.end_s for event in events)
     hypothesis = scenario.hypothesis
     first_s = min(planned.start_s for planned in scenario.faults)
     settling_s = min(hypothesis.recovery_s_max, recovery_s(records.attempts, healed_s))
@@ -334,8 +382,21 @@ def _check_availability(scenario: Scenario, records: ClientRecords, healed_s: fl
         if attempt.ended_s < first_s or attempt.started_s > healed_s + settling_s
     ]
     fault_free_share = success_rate(fault_free, -math.inf, math.inf)
-    fault_share = success_rate(records.attempts, first_s, healed_s)
+    least_s = 0.0 if any(planned.duration_s for planned in scenario.faults) else _INSTANT_FAULT_S
+    periods = [(event.start_s, max(event.end_s, event.start_s + least_s)) for event in events]
+    during = [
+        attempt
+        for attempt in records.attempts
+        if any(start_s <= attempt.started_s < end_s for start_s, end_s in periods)
+    ]
+    fault_share = success_rate(during, -math.inf, math.inf)
+    overall_share = success_rate(records.attempts, first_s, healed_s)
     problems = []
+    if overall_share < hypothesis.fault_success_share_min <= fault_share:
+        problems.append(
+            f"only {overall_share:.1%} of requests succeeded from the first fault to the last "
+            f"(required: {hypothesis.fault_success_share_min:.0%})"
+        )
     if not fault_free_share >= hypothesis.baseline_success_share_min:
         problems.append(
             f"only {fault_free_share:.1%} of requests succeeded while no fault was active "

@@ -88,6 +88,7 @@ def connect(connection: Connection, endpoint: str, *, has_retries: bool = False)
         region_name=connection.s3_region,
         aws_access_key_id=connection.access_key_id,
         aws_secret_access_key=connection.secret_access_key,
+        aws_session_token=connection.session_token,
         verify=ca_file_for(connection.authority),
         config=_DEFAULT_CONFIG if has_retries else _FAIL_FAST_CONFIG,
     )
@@ -255,6 +256,8 @@ class _Client:
         self._is_versioned = load.is_versioned
         self._has_metadata = load.has_metadata
         self._pause_s_max = load.pause_s_max
+        self._conditions = load.conditions
+        self._fails_over = load.fails_over
         self._rng = rng
         self._clients = clients
         self._records = clients.records
@@ -272,8 +275,10 @@ class _Client:
         return self._nodes[self._node]
 
     def _choose_node(self) -> None:
-        """Select a random node that has not failed recently, or any node if all have."""
-        if len(self._nodes) == 1:
+        """Select the next node after a failure, or a random node that has not failed recently."""
+        if self._fails_over and self._last_error:
+            self._node = (self._node + 1) % len(self._nodes)
+        if self._fails_over or len(self._nodes) == 1:
             return
         now_s = self._clients.now_s()
         available = [node for node, until_s in enumerate(self._backoff_until_s) if until_s <= now_s]
@@ -447,6 +452,8 @@ class _Client:
             self._records.listings.append(listing)
 
     def _write(self, key: str, kind: Kind) -> None:
+        if kind not in self._conditions:
+            kind = Kind.WRITE
         self._write_count += 1
         write_id = f"{self._name}/{self._write_count}"
         body = body_of(write_id, self._rng.choice(self._sizes_bytes))

@@ -20,6 +20,7 @@ from rucket_platform.hosts.agent.ownership import current_owner, describe_owner
 
 BALLAST = ".rucket-fault"
 _FAULT = "rucket-fault"
+_HOLD = "rucket-fault-down"  # A separate unit, so that a partitioned node can also be down.
 _SMALLEST_CHUNK_BYTES = 4096
 _PORTS_PER_RULE_MAX = 15  # the limit of iptables
 
@@ -34,7 +35,7 @@ class InjectRequest(ClearRequest):
     """A fault to inject.
 
     Attributes:
-        fault: The name of a `HostFault`.
+        fault: The name of a `HostFault`, or `DOWN` to kill the node and keep it down.
         ports: The ports through which the node and its peers reach each other.
         lasts_s: The time after which the host clears the fault by itself.
     """
@@ -47,6 +48,7 @@ class InjectRequest(ClearRequest):
 
 INJECT_FAULT = Operation[InjectRequest, Boot]("inject_fault", program=__name__)
 CLEAR_FAULT = Operation[ClearRequest, Boot]("clear_fault", program=__name__)
+RELEASE_NODE = Operation[ClearRequest, Boot]("release_node", program=__name__)
 
 
 def inject_fault(request: InjectRequest) -> Boot:
@@ -59,9 +61,14 @@ def inject_fault(request: InjectRequest) -> Boot:
     boot: Boot = {"boot_id": system.boot_id()}
     engine, service = layout.ENGINE, layout.SERVICE
     fault, data_dir = request["fault"], Path(request["data_dir"])
-    if fault == "KILL":
+    if fault == "DOWN":
+        start = delayed_undo_command(f"systemctl start --no-block {service}", request["lasts_s"])
+        system.run("systemd-run", f"--unit={_HOLD}", "--collect", *start)
+    if fault in ("KILL", "DOWN"):
         kill = ["systemctl", "kill", "--signal=SIGKILL"] if engine is None else [engine, "kill"]
         system.run(*kill, service)
+        if fault == "DOWN":
+            system.run("systemctl", "stop", service)  # Cancels the automatic restart.
         return boot
     if fault == "REBOOT":
         return machine.reboot({"owner": request["owner"]})
@@ -95,6 +102,13 @@ def clear_fault(request: ClearRequest) -> Boot:
     system.run("systemctl", "stop", f"{_FAULT}.service", may_fail=True)
     # A reboot removes the transient unit but not this file.
     (Path(request["data_dir"]) / BALLAST).unlink(missing_ok=True)
+    return {"boot_id": system.boot_id()}
+
+
+def release_node(_: ClearRequest) -> Boot:
+    """Start a node that the fault `DOWN` has killed."""
+    system.run("systemctl", "stop", f"{_HOLD}.service", may_fail=True)
+    system.run("systemctl", "start", "--no-block", layout.SERVICE)
     return {"boot_id": system.boot_id()}
 
 
@@ -168,4 +182,8 @@ def fill(ballast: Path) -> None:
 
 def main() -> None:
     """Handle one request."""
-    serve(Route(INJECT_FAULT, inject_fault), Route(CLEAR_FAULT, clear_fault))
+    serve(
+        Route(INJECT_FAULT, inject_fault),
+        Route(CLEAR_FAULT, clear_fault),
+        Route(RELEASE_NODE, release_node),
+    )

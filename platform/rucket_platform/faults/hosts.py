@@ -11,13 +11,21 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import FaultError, HostUnreachable, SubstrateError
-from rucket_platform.faults.host_agent import CLEAR_FAULT, INJECT_FAULT, ClearRequest, InjectRequest
+from rucket_platform.faults.host_agent import (
+    CLEAR_FAULT,
+    INJECT_FAULT,
+    RELEASE_NODE,
+    ClearRequest,
+    InjectRequest,
+)
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket_platform.hosts.nodes import HostPlan
 
 FAULT_DURATION_S_MAX = 300
@@ -59,8 +67,25 @@ class BreakableHost:
         Raises:
             FaultError: The host is unreachable or does not support the fault.
         """
+        return self._inject(fault.name)
+
+    def hold_down(self) -> None:
+        """Kill the node, and keep it down until `release` or the timeout."""
+        self._inject("DOWN")
+
+    def release(self) -> None:
+        """Start the node after `hold_down`, and wait until it is ready."""
+        call(self.plan.host, RELEASE_NODE, ClearRequest(data_dir=self.plan.node.settings.data_dir))
+        self._await(self._is_ready, HostFault.KILL, f"the node on {self._title} was not ready")
+
+    def require_running(self) -> None:
+        """Raise `FaultError` unless the host is reachable and its node is ready."""
+        if not self._is_ready():
+            raise FaultError(f"{self._title} is unreachable over SSH, or its node is not ready")
+
+    def _inject(self, fault: str) -> str:
         request: InjectRequest = {
-            "fault": fault.name,
+            "fault": fault,
             "owner": self.plan.owner(),
             "data_dir": self.plan.node.settings.data_dir,
             "ports": list(self.ports),
@@ -80,6 +105,11 @@ class BreakableHost:
         Raises:
             FaultError: The fault could not be cleared, or the node did not come back.
         """
+        self.remove_fault(fault, boot_id)
+        self._await(self._is_ready, fault, f"the node on {self._title} was not ready")
+
+    def remove_fault(self, fault: HostFault, boot_id: str) -> None:
+        """Like `clear_fault`, but without waiting for the node."""
 
         def is_cleared() -> bool:
             try:
@@ -92,18 +122,19 @@ class BreakableHost:
                 return False  # The host may still be rebooting.
             return fault is not HostFault.REBOOT or found["boot_id"] != boot_id
 
-        def is_ready() -> bool:
-            return HostNodes().observe(self.plan).observation.status is NodeStatus.RUNNING
+        self._await(is_cleared, fault, f"{self._title} was not back online")
 
-        title = f"host {self.plan.host.name}"
+    @property
+    def _title(self) -> str:
+        return f"host {self.plan.host.name}"
+
+    def _is_ready(self) -> bool:
+        return HostNodes().observe(self.plan).observation.status is NodeStatus.RUNNING
+
+    def _await(self, condition: Callable[[], bool], fault: HostFault, problem: str) -> None:
         failure = f"recovery from the fault '{fault}' failed"
-        timeout_s = _RECOVERY_TIMEOUT_S
         try:
-            if not poll(is_cleared, timeout_s=timeout_s):
-                raise FaultError(f"{failure}: {title} was not back online within {timeout_s:g} s")
-            if not poll(is_ready, timeout_s=timeout_s):
-                raise FaultError(
-                    f"{failure}: the node on {title} was not ready within {timeout_s:g} s"
-                )
+            if not poll(condition, timeout_s=_RECOVERY_TIMEOUT_S):
+                raise FaultError(f"{failure}: {problem} within {_RECOVERY_TIMEOUT_S:g} s")
         except SubstrateError as error:
             raise FaultError(f"{failure}: {error}") from error

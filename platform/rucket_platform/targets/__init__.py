@@ -8,6 +8,7 @@ Any S3 server can be a target. If none is specified, a local Rucket is started.
     product           identifies a server's product and version
     capabilities      probes which optional features a server supports
     stack             uses a deployed stack as a target
+    stack_regions     finds the region of a stack that receives faults
     local_server      runs a temporary local server
     local_cluster     runs a temporary local cluster
     local_deployment  runs temporary local regions that replicate

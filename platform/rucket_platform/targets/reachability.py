@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rucket_platform.targets.target import Target
 
 
-def check_reachable(target: Target, bucket: str | None = None) -> None:
+def check_reachable(target: Target, bucket: str | None = None, *, retry_count: int = 5) -> None:
     """Verify that the target responds and accepts the credentials of every account.
 
     With `bucket`, the accounts need no permission to list buckets, but that bucket must exist.
@@ -24,7 +24,7 @@ def check_reachable(target: Target, bucket: str | None = None) -> None:
     """
     for account in target.accounts:
         try:
-            with Buckets(target.connection(account)) as buckets:
+            with Buckets(target.connection(account), attempt_count_max=retry_count) as buckets:
                 _check_access(buckets, bucket)
         except ServerUnreachable as error:
             raise TargetError(

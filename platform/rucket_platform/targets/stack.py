@@ -44,7 +44,7 @@ def stack_target(
         StackError: The stack is not deployed, or the region is ambiguous.
         ServerUnreachable: The region does not respond.
     """
-    engine = _engine(stack, progress)
+    engine = stack_engine(stack, progress)
     deployment = read_outputs(engine.outputs())
     target = target_of(stack, deployment, region_name)
     if target.endpoint.startswith("https:") and (ca_bundle or target.authority is None):
@@ -70,7 +70,7 @@ def stack_hosts(
     Raises:
         StackError: See `stack_target`.
     """
-    engine = _engine(stack, progress)
+    engine = stack_engine(stack, progress)
     region = _selected_region(read_outputs(engine.outputs()), region_name)
     return hosts_of(engine.resources(), region.name)
 
@@ -82,7 +82,7 @@ def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple
         StackError: See `stack_target`.
         SubstrateError: Kubernetes does not respond.
     """
-    engine = _engine(stack, progress)
+    engine = stack_engine(stack, progress)
     region = _selected_region(read_outputs(engine.outputs()), region_name)
     if region.pods is None:
         return ()
@@ -117,7 +117,8 @@ def hosts_of(resources: Sequence[Mapping[str, Any]], region_name: str) -> tuple[
     )
 
 
-def _engine(stack: str, progress: Progress) -> Engine:
+def stack_engine(stack: str, progress: Progress) -> Engine:
+    """Return the Pulumi engine that reads a stack's state."""
     return Engine(open_workspace(stack), ensure_tools(progress), progress)
 
 
@@ -159,6 +160,7 @@ def target_of(stack: str, deployment: DeploymentOutputs, region_name: str | None
         target,
         name=stack,
         endpoints=(deployment.endpoint,),
+        authority=None if deployment.endpoint_has_public_certificate else target.authority,
         metrics=tuple(url for one in regions for url in one.metrics),
     )
 

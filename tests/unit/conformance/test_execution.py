@@ -3,6 +3,7 @@
 import shutil
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -41,7 +42,6 @@ def client():
     return boto3.client(
         "s3",
         endpoint_url=f"http://{section['host']}:{section['port']}",
-        region_name="us-east-1",
         aws_access_key_id=section["access_key"],
         aws_secret_access_key=section["secret_key"],
     )
@@ -90,6 +90,11 @@ def test_is_skipped():
 def test_of_many(number):
     assert number < 3
 
+def test_signs_as_configured():
+    url = functional.client().generate_presigned_url("list_buckets")
+    assert "temporary-token" in url
+    assert functional.client().meta.region_name == "garage"
+
 def test_not_asked_for():
     assert False
 '''
@@ -133,7 +138,7 @@ def target(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
 
 
 def test_what_becomes_of_each_test_is_told_as_it_happens(suite: Suite, target: Target) -> None:
-    """Failures, skips and time-outs have causes, a stuck bucket spoils one test, not the rest."""
+    """Failures, skips and time-outs have causes, a stuck bucket spoils no test."""
     heard: list[tuple[int, int]] = []
     tests = listed(
         "list_buckets_paginated",
@@ -150,14 +155,15 @@ def test_what_becomes_of_each_test_is_told_as_it_happens(suite: Suite, target: T
         for result in results
     }
     assert found["list_buckets_paginated"] == (Outcome.PASSED, "")
-    assert found["locks_a_bucket_for_ever"][0] is Outcome.ERROR
+    assert found["locks_a_bucket_for_ever"] == (Outcome.PASSED, "")
+    assert "can't delete" in results[1].cleanup
     assert found["goes_on_afterwards"] == (Outcome.PASSED, "")
     assert found["fails"] == (Outcome.FAILED, "HeadBucket: 404")
     assert found["never_ends"] == (Outcome.FAILED, "timeout after 8.0 s")
     assert found["is_skipped"] == (Outcome.SKIPPED, "nothing to see")
     assert found["of_many"] == (Outcome.PASSED, "")
     assert len(found) == 7
-    assert heard[-1] == (7, 3)
+    assert heard[-1] == (7, 4)
     assert heard == sorted(heard)
 
 
@@ -168,6 +174,15 @@ def test_tests_with_storage_classes_run_in_a_pass_of_their_own(
     tests = (*listed("goes_on_afterwards"), *listed("of_many", needs="storage-classes"))
     results = run_tests(suite, target, tests, PACE, lambda *_: None, PROGRESS)
     assert [result.outcome for result in results] == [Outcome.PASSED, Outcome.PASSED]
+
+
+def test_the_suite_gets_the_region_and_the_session_token(suite, target, monkeypatch):
+    monkeypatch.setattr("conformance.execution.connection_problem", lambda _: "")
+    accounts = tuple(replace(one, session_token="temporary-token") for one in target.accounts)
+    temporary = replace(target, s3_region="garage", accounts=accounts)
+    tests = (*listed("signs_as_configured"), *listed("fails", needs="post-sigv2"))
+    results = run_tests(suite, temporary, tests, PACE, lambda *_: None, PROGRESS)
+    assert [result.outcome for result in results] == [Outcome.PASSED, Outcome.SKIPPED]
 
 
 def test_nothing_is_left_on_the_target(suite: Suite, target: Target) -> None:
@@ -213,7 +228,8 @@ def test_without_a_suite_the_gate_says_that_nothing_was_judged(
     """A green pipeline must not be taken for a passed suite."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     assert main(["cached-suite"]) == 1
-    assert main(["run"]) == 0
+    assert main(["run"]) == 2
+    assert main(["run", "--allow-skips"]) == 0
     assert capsys.readouterr().out.startswith("SKIPPED: conformance was not tested")
 
 

@@ -39,8 +39,7 @@ def run_of(*results: Result) -> Run:
     return Run("Rucket", Selection.D1, "8f0ae7b4", "2026-01-01T00:00:00+00:00", 1.5, results)
 
 
-def test_a_test_has_passed_only_if_its_setup_its_call_and_its_teardown_have() -> None:
-    """An error in the teardown takes back what the call has won."""
+def test_a_cleanup_failure_is_reported_separately_from_the_outcome() -> None:
     lines = [
         line("f::good", "call", "passed"),
         line("f::bad", "call", "failed", "E   AssertionError: 1 == 2"),
@@ -55,9 +54,10 @@ def test_a_test_has_passed_only_if_its_setup_its_call_and_its_teardown_have() ->
         ("f::good", Outcome.PASSED, ""),
         ("f::bad", Outcome.FAILED, "AssertionError: 1 == 2"),
         ("f::broken", Outcome.ERROR, "setup: ConnectionError: gone"),
-        ("f::unclean", Outcome.ERROR, "teardown: RuntimeError: bucket stays"),
+        ("f::unclean", Outcome.PASSED, ""),
         ("f::idle", Outcome.SKIPPED, "no classes"),
     ]
+    assert results[3].cleanup == "RuntimeError: bucket stays"
 
 
 def test_a_test_with_parameters_counts_once_and_needs_all_of_them() -> None:

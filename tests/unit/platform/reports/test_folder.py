@@ -63,3 +63,26 @@ def test_a_full_disk_is_known_before_a_run_and_leaves_the_report_of_before() -> 
             write_folder(folder, {"index.html": "x" * 5 * 1024 * 1024})
         assert (folder / "index.html").read_text() == "one"
         assert names(disk.directory) == {"report"}
+
+
+def test_a_run_keeps_other_runs_and_unrelated_files(tmp_path):
+    write_folder(tmp_path / "nested", {"results.json": "nested"})
+    for text in ("first", "second", "third"):
+        write_folder(tmp_path, {"results.json": text})
+        (tmp_path / f"{text}.txt").touch()
+    kept = {path.read_text() for path in tmp_path.rglob("results.json")}
+    assert kept == {"nested", "first", "second", "third"}
+    assert (tmp_path / "results.json").read_text() == "third"
+    assert len(list(tmp_path.glob("*.txt"))) == 3
+
+
+def test_an_input_is_never_replaced(tmp_path):
+    folder = tmp_path / "run"
+    write_folder(folder, {"results.json": "{}"})
+    (folder / ".rucket-report").write_text("")  # Earlier releases wrote an empty marker.
+    (tmp_path / "link").symlink_to(folder)
+    for source in (folder, tmp_path / "link", folder / "results.json"):
+        with pytest.raises(ReportError, match="would replace the input"):
+            check_folder(folder, [source])
+    with pytest.raises(ReportError, match="holds the results of a run"):
+        write_folder(folder, {"index.html": "a comparison"})

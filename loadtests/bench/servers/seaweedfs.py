@@ -1,0 +1,56 @@
+"""Runs SeaweedFS for comparison, with all of its services in one process."""
+
+import json
+import secrets
+from pathlib import Path
+
+from botocore.exceptions import BotoCoreError, ClientError
+from typing_extensions import override
+
+from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
+from rucket_platform.substrates.ports import find_free
+
+PORT_FLAGS = [
+    f"-{service}.{port}"
+    for service in ("s3", "master", "volume", "filer")
+    for port in ("port", "port.grpc")
+]
+
+
+class SeaweedFs(Deployment):
+    """SeaweedFS, which does not sync its writes by default."""
+
+    def __init__(self, folder: Path, *, program: Path, name: str = "SeaweedFS") -> None:
+        (home,), ports = create_homes(folder, 1), find_free(LOOPBACK, len(PORT_FLAGS))
+        endpoint = Endpoint(name, LOOPBACK, ports[0], "bench", secrets.token_hex(16))
+        identity = {
+            "name": "bench",
+            "credentials": [{"accessKey": endpoint.access_key, "secretKey": endpoint.secret_key}],
+            "actions": ["Admin", "Read", "List", "Tagging", "Write"],
+        }
+        (home / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        (home / "data").mkdir()
+        command = [
+            *(str(program.absolute()), "-logtostderr", "server", f"-dir={home}/data"),
+            *(f"-ip={LOOPBACK}", f"-ip.bind={LOOPBACK}", "-master.telemetry=false"),
+            *("-master.peers=none", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"),
+            *("-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"),
+            "-s3.allowDeleteBucketNotEmpty=false",
+            # Every bucket takes several volumes, so the default limit allows only one bucket.
+            *("-volume.max=2000", "-master.volumeSizeLimitMB=256"),
+            *(f"{flag}={port}" for flag, port in zip(PORT_FLAGS, ports, strict=True)),
+        ]
+        super().__init__(endpoint, [Server(command, home)], "/healthz")
+
+    @override
+    def configure(self) -> None:
+        self.wait_until(self._accepts_writes, "accept a write")
+
+    def _accepts_writes(self) -> bool:
+        """Whether the volume server has registered, which the health check does not wait for."""
+        try:
+            self.store.s3().put_object(Bucket=self.store.bucket, Key="ready", Body=b"ready")
+        except (BotoCoreError, ClientError, EndpointError):
+            return False
+        return True

@@ -21,7 +21,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from rucket.model.errors import CorruptionError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from rucket.ports.disk import Buffer
 
 STRIPE_SIZE_BYTES: Final = 1024 * 1024
 HEADER_SIZE_BYTES: Final = 80
@@ -131,6 +133,20 @@ class Coder:
         self._driver_error: type[Exception] = ECDriverError
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
 
+    @property
+    def stripe_size_bytes(self) -> int:
+        """The size of every stripe except a blob's last."""
+        return STRIPE_SIZE_BYTES
+
+    @property
+    def full_piece_size_bytes(self) -> int:
+        """The size of every piece except a fragment's last, including the header."""
+        return self.piece_size_bytes(STRIPE_SIZE_BYTES)
+
+    def size_of_stripe(self, stripe: int, blob_size_bytes: int) -> int:
+        """Returns how many bytes of a blob belong to the stripe with the given index."""
+        return max(0, min(STRIPE_SIZE_BYTES, blob_size_bytes - stripe * STRIPE_SIZE_BYTES))
+
     def piece_size_bytes(self, stripe_size_bytes: int) -> int:
         """Returns the size of each piece of a stripe, including the header."""
         return HEADER_SIZE_BYTES + -(-stripe_size_bytes // self.profile.data_count)
@@ -169,12 +185,14 @@ class Coder:
         pieces: list[bytes] = self._driver.encode(stripe)
         return pieces
 
-    def parse_header(self, header: bytes) -> PieceHeader:
+    def parse_header(self, header: Buffer) -> PieceHeader:
         """Parses the header of a piece.
 
         Raises:
             CorruptionError: The header is invalid.
         """
+        if len(header) < HEADER_SIZE_BYTES:
+            raise CorruptionError("a fragment", "the fragment header is truncated")
         try:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
         except self._driver_error as error:
@@ -205,7 +223,44 @@ class Coder:
             raise self._invalid_fragment(pieces) from error
         return piece
 
-    def _invalid_fragment(self, pieces: Sequence[bytes]) -> CorruptionError:
+    def data_of(self, pieces: Sequence[memoryview]) -> Iterator[memoryview]:
+        """Yields a stripe in parts, given `data_count` distinct pieces.
+
+        Data pieces are neither decoded nor copied. Only missing data pieces are reconstructed.
+
+        Raises:
+            CorruptionError: There are too few pieces, or they are inconsistent.
+        """
+        headers = [self.parse_header(piece) for piece in pieces]
+        remaining_bytes = headers[0].stripe_size_bytes
+        expected, by_number = (remaining_bytes, self.piece_size_bytes(remaining_bytes)), {}
+        for header, piece in zip(headers, pieces, strict=True):
+            if (header.stripe_size_bytes, len(piece)) != expected:
+                raise self._invalid_fragment(pieces)
+            by_number[header.number] = piece
+        for number in range(self.profile.data_count):
+            piece = by_number.get(number) or memoryview(
+                self.rebuild([bytes(each) for each in pieces], number)
+            )
+            part = piece[HEADER_SIZE_BYTES : HEADER_SIZE_BYTES + remaining_bytes]
+            remaining_bytes -= len(part)
+            yield part
+
+    def rebuild_slice(self, slices: Mapping[int, Buffer], number: int) -> memoryview:
+        """Reconstructs a range of a piece from the same range of `data_count` other pieces.
+
+        The code works byte by byte, so the ranges are themselves the pieces of a shorter stripe.
+        Encoding a stripe of that size provides their headers.
+
+        Raises:
+            CorruptionError: There are too few ranges.
+        """
+        (size_bytes,) = set(map(len, slices.values()))
+        blanks = self.encode(bytes(size_bytes * self.profile.data_count))
+        pieces = [blanks[each][:HEADER_SIZE_BYTES] + data for each, data in slices.items()]
+        return memoryview(self.rebuild(pieces, number))[HEADER_SIZE_BYTES:]
+
+    def _invalid_fragment(self, pieces: Sequence[Buffer]) -> CorruptionError:
         detail = f"the stripe cannot be decoded from the {len(pieces)} available pieces"
         return CorruptionError(f"a stripe with erasure coding profile {self.profile}", detail)
 

@@ -9,6 +9,8 @@ messages in frames (`rucket.model.link_frames`).
 
 Each request has a `call` number and gets exactly one `Reply`, in any order. A client limits the
 size of its unanswered requests, which bounds the memory on both sides.
+
+Every release ignores additional fields at the end of a header, and uses defaults for missing ones.
 """
 
 from __future__ import annotations
@@ -99,6 +101,10 @@ class Read(_Header, frozen=True, tag=5):
     """Requests the size of a blob and a range of its bytes.
 
     The range is truncated at the end of the blob.
+
+    Attributes:
+        is_streamed: requests `FragmentSource.read_fragment`. A server that supports this field
+            confirms it by setting `Reply.piece`. Other servers perform an ordinary read.
     """
 
     call: int
@@ -106,6 +112,7 @@ class Read(_Header, frozen=True, tag=5):
     offset: _Count
     size_bytes: Annotated[int, msgspec.Meta(ge=0, le=READ_SIZE_BYTES_MAX)]
     trace: str = ""
+    is_streamed: bool = False
 
 
 @enum.unique
@@ -122,12 +129,16 @@ class Reply(_Header, frozen=True, tag=6):
     """The response to a request.
 
     The response to a read includes the size of the blob and the CRC32C of the returned data.
+
+    Attributes:
+        piece: see `StoredBytes.piece`.
     """
 
     call: int
     status: Status = Status.OK
     size_bytes: _Count = 0
     crc: int = 0
+    piece: tuple[_Count, _Count] | None = None
 
 
 class KeepAlive(_Header, frozen=True, tag=7):

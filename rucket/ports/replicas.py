@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from typing_extensions import override
 
+from rucket.ports.blob_streams import FragmentSource
 from rucket.ports.blobs import Blobs, BlobWriter
 
 if TYPE_CHECKING:
@@ -163,10 +164,11 @@ def never_skip() -> bool:
     return False
 
 
-class BlobPeer(Protocol):
+class BlobPeer(FragmentSource, Protocol):
     """A peer node and the replicas that it stores. Thread-safe.
 
     Blocking calls have a timeout, and they do not block at all while the peer is known to be down.
+    `read_fragment` requires cluster version 5, and may be called only on the main event loop.
     """
 
     name: str

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from ipaddress import IPv4Network, IPv6Network
 
     from rucket.model.notifications import NotificationTarget
+    from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.blobs import Blobs
     from rucket.ports.clock import Clock
     from rucket.ports.cluster import Cluster, RepairBacklog
@@ -180,6 +181,7 @@ class ServiceContext:
     encryption: ObjectEncryption = NO_ENCRYPTION
     readers: OpenReaders = field(default_factory=OpenReaders)
     upload_memory: UploadMemory = field(default_factory=UploadMemory)
+    blob_streams: BlobStreams | None = None
     blob_batcher: BlobBatcher = field(init=False)
     offloading_index: OffloadingReader | None = None
     cluster: Cluster | None = None

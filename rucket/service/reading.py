@@ -9,7 +9,7 @@ Data is never padded.
 
 Pieces are aligned to multiples of the piece size within a blob, so partial blocks are read only at
 the start and end of a range. A blob reader is closed after its last piece, or by
-`ContentStream.aclose`.
+`ContentStream.aclose`. Erasure-coded blobs are read through `rucket.service.streamed_spans`.
 """
 
 from __future__ import annotations
@@ -23,11 +23,14 @@ from rucket.model.errors import CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.ports.disk import Buffer
 from rucket.service.blocking_work import BlockingWork, clean_up
+from rucket.service.streamed_spans import StreamedSpans
+from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from rucket.model.records import Content
+    from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.blobs import BlobReader, Blobs
     from rucket.ports.tasks import Tasks
 
@@ -66,12 +69,19 @@ class PieceOpener(Protocol):
 
 
 class BlobSpan(msgspec.Struct, frozen=True):
-    """A byte range of a blob, with an optional `opener` that decrypts it."""
+    """A byte range of a blob, with an optional `opener` that decrypts it.
+
+    Attributes:
+        extent_end: Where the object's data ends in the blob. This is usually the blob's size.
+        chunk_size_bytes: The unit in which `opener` decrypts.
+    """
 
     blob_id: BlobId
     offset: int
     size_bytes: int
     opener: PieceOpener | None = None
+    extent_end: int = 0
+    chunk_size_bytes: int = 1
 
 
 class ContentOpener(Protocol):
@@ -97,7 +107,8 @@ def blob_spans(content: Content, span: ByteSpan) -> list[BlobSpan]:
         end = min(span.end, start + extent.size_bytes)
         if first < end:
             offset = extent.offset + first - start
-            spans.append(BlobSpan(BlobId(extent.blob_id), offset, end - first))
+            extent_end = extent.offset + extent.size_bytes
+            spans.append(BlobSpan(BlobId(extent.blob_id), offset, end - first, None, extent_end))
         start += extent.size_bytes
     return spans
 
@@ -108,10 +119,12 @@ async def open_content(
     content: Content,
     span: ByteSpan,
     opener: ContentOpener | None = None,
+    streams: BlobStreams | None = None,
 ) -> Piece | ContentStream:
     """Returns the data in `span`, either directly if it is small or as a stream.
 
     The first piece of a stream has already been read. Encrypted content requires an `opener`.
+    Without `streams`, erasure-coded blobs are read in worker threads.
 
     Raises:
         FileNotFoundError: The first blob is missing, possibly because the snapshot is stale.
@@ -127,12 +140,15 @@ async def open_content(
     cursor = _BlobCursor(blobs, spans)
     if cursor.is_one_piece:
         piece = cursor.next_piece_cached()
-        if piece is None:
+        if piece is not None:
+            return piece
+        if streams is None or not streams.supports(spans[0].blob_id):
             device = cursor.device
             reading = tasks.run_cacheable_on_device(device, cursor.next_piece)
-            piece = await tasks.await_device(device, reading)
-        return piece
-    stream = ContentStream(tasks, cursor)
+            return await tasks.await_device(device, reading)
+        if span.size_bytes <= UNCOUNTED_BYTES_MAX:
+            return await StreamedSpans(streams, spans).read_all()
+    stream = ContentStream(tasks, cursor, streams)
     await stream.read_first()
     return stream
 
@@ -201,10 +217,23 @@ async def _close_after(tasks: Tasks, cursor: _BlobCursor, work: BlockingWork[Any
 class ContentStream:
     """An async iterator over the pieces of an object. The caller must always close the stream."""
 
-    __slots__ = ("_cursor", "_is_closed", "_on_close", "_prefetch", "_ready", "_tasks")
+    __slots__ = (
+        "_cursor",
+        "_is_closed",
+        "_on_close",
+        "_prefetch",
+        "_ready",
+        "_streamed",
+        "_streams",
+        "_tasks",
+    )
 
-    def __init__(self, tasks: Tasks, cursor: _BlobCursor) -> None:
+    def __init__(
+        self, tasks: Tasks, cursor: _BlobCursor, streams: BlobStreams | None = None
+    ) -> None:
         self._tasks = tasks
+        self._streams = streams
+        self._streamed: StreamedSpans | None = None
         self._cursor = cursor
         self._ready: Piece | None = None
         self._prefetch: BlockingWork[Piece] | None = None
@@ -241,7 +270,12 @@ class ContentStream:
             CorruptionError: The piece is corrupt, or its blob is missing.
             DeviceError: The piece could not be read.
         """
-        if self._is_closed or (self._ready is None and self._prefetch is None):
+        if self._streamed is not None and self._streamed.is_at_end and self._ready is None:
+            self._streamed.close()  # Its memory stays reserved until the last piece has been sent.
+            self._streamed = None
+            self._read_ahead()
+        is_at_end = self._ready is None and self._prefetch is None and self._streamed is None
+        if self._is_closed or is_at_end:
             raise StopAsyncIteration
         try:
             piece = await self._take()
@@ -256,6 +290,9 @@ class ContentStream:
             return
         self._is_closed = True
         self._ready = None
+        if self._streamed is not None:
+            self._streamed.close()
+            self._streamed = None
         if self._on_close is not None:
             self._on_close()
         if self._prefetch is not None:
@@ -266,7 +303,10 @@ class ContentStream:
 
     def _read_ahead(self) -> None:
         """Starts reading the next piece, if any. A cached piece is available immediately."""
-        if self._cursor.is_at_end:
+        if self._streamed is not None or self._cursor.is_at_end:
+            return
+        if self._streams is not None and (spans := self._cursor.take_supported(self._streams)):
+            self._streamed = StreamedSpans(self._streams, spans)
             return
         self._ready = self._cursor.next_piece_cached()
         if self._ready is None:
@@ -278,6 +318,8 @@ class ContentStream:
         if self._ready is not None:
             piece, self._ready = self._ready, None
             return piece
+        if self._streamed is not None:
+            return await self._streamed.next_piece()
         assert self._prefetch is not None, "the next piece has been requested"
         piece = await self._prefetch.result()
         self._prefetch = None
@@ -314,6 +356,13 @@ class _BlobCursor:
     def is_open(self) -> bool:
         """Whether a blob is open."""
         return self._reader is not None
+
+    def take_supported(self, streams: BlobStreams) -> list[BlobSpan]:
+        """Removes and returns the leading unread ranges that can be streamed. Does not block."""
+        spans = []
+        while self._reader is None and self._spans and streams.supports(self._spans[0].blob_id):
+            spans.append(self._spans.popleft())
+        return spans
 
     def next_piece(self) -> Piece:
         """Reads and verifies the next piece. The blob is closed after its last piece or on an

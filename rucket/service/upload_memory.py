@@ -7,11 +7,16 @@ buffer is processed. Otherwise the upload uses small buffers sequentially.
 Requests never wait for memory, so slow clients cannot starve other clients. When memory is
 exhausted, only documents (bodies that must be buffered in full, such as XML) are rejected, and the
 client may retry. A share of the memory is reserved for documents.
+
+The buffers for erasure-coded reads and writes count toward the same limit (`TransferMemory`).
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from rucket.ports.threads import Lock
 
 BODY_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 """The default memory limit for request bodies.
@@ -33,21 +38,22 @@ class UploadMemory:
 
     Attributes:
         held_bytes: The total size of the current buffers.
+        transfer_bytes: The additional memory that `TransferMemory` has reserved.
     """
 
     def __init__(self, size_bytes_max: int = BODY_MEMORY_BYTES_MAX) -> None:
-        self._size_bytes_max = size_bytes_max
+        self.size_bytes_max = size_bytes_max
         self._streaming_bytes_max = int(size_bytes_max * _STREAMING_SHARE)
-        self.held_bytes = 0
+        self.held_bytes = self.transfer_bytes = 0
 
     @property
     def is_full(self) -> bool:
         """Whether request bodies must be received in small pieces."""
-        return self.held_bytes >= self._streaming_bytes_max
+        return self.held_bytes + self.transfer_bytes >= self._streaming_bytes_max
 
     def acquire(self, size_bytes: int) -> bool:
         """Reserves memory for a buffer. Returns False if that would exceed the limit."""
-        if self.held_bytes + _counted(size_bytes) > self._streaming_bytes_max:
+        if self.held_bytes + self.transfer_bytes + _counted(size_bytes) > self._streaming_bytes_max:
             return False
         self.held_bytes += _counted(size_bytes)
         return True
@@ -55,7 +61,7 @@ class UploadMemory:
     def acquire_for_document(self, size_bytes_before: int, size_bytes: int) -> bool:
         """Reserves memory to grow a document's buffer. Returns False if the limit is reached."""
         held_bytes = self.held_bytes + _counted(size_bytes) - _counted(size_bytes_before)
-        if held_bytes > self._size_bytes_max:
+        if held_bytes + self.transfer_bytes > self.size_bytes_max:
             return False
         self.held_bytes = held_bytes
         return True
@@ -70,11 +76,37 @@ class UploadMemory:
             self.held_bytes -= size_bytes_before
         if size_bytes > UNCOUNTED_BYTES_MAX:
             self.held_bytes += size_bytes
-        return self.held_bytes < self._streaming_bytes_max
+        return self.held_bytes + self.transfer_bytes < self._streaming_bytes_max
 
     def release(self, size_bytes: int) -> None:
         """Releases the memory that was reserved for a buffer of this size."""
         self.held_bytes -= _counted(size_bytes)
+
+
+class TransferMemory:
+    """Implements the `TransferBudget` port on a gateway's memory limit.
+
+    It has a separate counter, so that request bodies need no lock.
+    """
+
+    def __init__(self, memory: UploadMemory, lock: Lock) -> None:
+        self._memory = memory
+        self._lock = lock
+
+    def reserve(self, size_bytes: int, share: float) -> bool:
+        """See `TransferBudget.reserve`."""
+        memory = self._memory
+        with self._lock:
+            used_bytes = memory.held_bytes + memory.transfer_bytes
+            if used_bytes + size_bytes > memory.size_bytes_max * share:
+                return False
+            memory.transfer_bytes += size_bytes
+            return True
+
+    def release(self, size_bytes: int) -> None:
+        """See `TransferBudget.release`."""
+        with self._lock:
+            self._memory.transfer_bytes -= size_bytes
 
 
 def _counted(size_bytes: int) -> int:

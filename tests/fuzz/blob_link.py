@@ -52,6 +52,14 @@ BLOB_LINK = (
         StorePiece(3, 3, _ID, 4, crc=7),
         CancelUpload(3),
         Read(4, _ID, 1, 2),
+        Read(5, _ID, 1, 2, is_streamed=True),
     ),
-    _decoder("link-replies", FROM_SERVER, Reply(1, Status.MISSING, 9, 7), KeepAlive(), Closing()),
+    _decoder(
+        "link-replies",
+        FROM_SERVER,
+        Reply(1, Status.MISSING, 9, 7),
+        Reply(2, piece=(3, 4)),
+        KeepAlive(),
+        Closing(),
+    ),
 )

@@ -1,155 +1,45 @@
-"""Writes and reads erasure-coded blobs, with one fragment per node (`rucket.cluster.erasure`).
+"""Reads erasure-coded blobs in a worker thread, for repair and other background work.
 
-A write encodes one stripe at a time and sends a piece to each holder, possibly including this node.
-The write is acknowledged when the number of durable fragments exceeds the number needed for a read.
-
-A read requests the required pieces of a stripe in parallel. If a node fails or is slow, another
-node is asked, and the first node is avoided for the rest of this blob.
-
-Each node stores its fragment as an ordinary blob, under the ID of the whole blob.
+A read requests the pieces of a stripe in parallel, and sequential reads request the following
+stripes in advance. If a node fails or is slow, another node is used, and the first node is avoided
+for the rest of this blob. S3 requests use `rucket.cluster.fragments.streams` instead.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from typing_extensions import override
-
-from rucket import removal
 from rucket.cluster.blobs.replica_readers import FAILOVER_ERRORS
-from rucket.cluster.blobs.write_quorum import WriteQuorum
-from rucket.cluster.erasure import HEADER_SIZE_BYTES, STRIPE_SIZE_BYTES, Coder
+from rucket.cluster.erasure import HEADER_SIZE_BYTES, Coder
+from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes, Gathering
+from rucket.cluster.fragments.open_fragments import open_fragment
+from rucket.cluster.fragments.streams import READ_AHEAD_SHARE, RUN_STRIPES_MAX
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
     DeviceUnavailableError,
-    WriteQuorumError,
 )
-from rucket.ports.blobs import BlobWriter
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rucket.cluster.members import Members
     from rucket.model.names import BlobId
+    from rucket.ports.blob_streams import TransferBudget
     from rucket.ports.blobs import BlobReader, Blobs
     from rucket.ports.disk import Buffer
-    from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore, ReplicaUpload
-    from rucket.ports.threads import Threads
+    from rucket.ports.replicas import BlobPeer, PendingRead
 
-HEDGE_AFTER_S: Final = 0.25
-"""If a node takes longer than this to return a piece, an additional node is asked."""
-
-
-class FragmentWriters(BlobWriter):
-    """Writes an erasure-coded blob. Call `start` first.
-
-    Args:
-        size_bytes: The exact size of the blob.
-        local: The local blob store.
-    """
-
-    def __init__(
-        self, blob_id: BlobId, size_bytes: int, coder: Coder, local: ReplicaStore, threads: Threads
-    ) -> None:
-        self._id = blob_id
-        self._size_bytes = size_bytes
-        self._coder = coder
-        self._local = local
-        self._threads = threads
-        self._buffer = bytearray()
-        self._local_number = -1
-        self._local_writer: BlobWriter | None = None
-        self._uploads: dict[int, ReplicaUpload] = {}
-        self._needed_count = 0
-        self._quorum: WriteQuorum
-        self._is_finished = False
-
-    def start(self, members: Members, holders: Sequence[str], needed_count: int) -> FragmentWriters:
-        """Starts the write. The position of a node in `holders` is its fragment number.
-
-        Raises:
-            StorageFullError, DeviceError: The local fragment cannot be written.
-        """
-        size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
-        self._needed_count = needed_count
-        if members.local_name in holders:
-            self._local_number = holders.index(members.local_name)
-            self._local_writer = self._local.create_replica(self._id, size_bytes)
-        peers_by_number = {
-            number: members.peers_named([name]) for number, name in enumerate(holders)
-        }
-        known_peers = {number: found[0] for number, found in peers_by_number.items() if found}
-        names = [name for number, name in enumerate(holders) if number in known_peers]
-        if self._local_writer is not None:
-            names.append(members.local_name)
-        quorum = self._quorum = WriteQuorum(self._threads, [self._id], members, names, needed_count)
-        self._uploads = {
-            number: peer.send(
-                self._id, size_bytes, quorum.callback_for(peer), quorum.may_skip(peer)
-            )
-            for number, peer in known_peers.items()
-        }
-        return self
-
-    @property
-    @override
-    def blob_id(self) -> BlobId:
-        return self._id
-
-    @override
-    def reserve(self) -> BlobId:
-        return self._id
-
-    @override
-    def write(self, data: Buffer) -> None:
-        self._buffer += data
-        while len(self._buffer) >= STRIPE_SIZE_BYTES:
-            stripe = bytes(memoryview(self._buffer)[:STRIPE_SIZE_BYTES])
-            del self._buffer[:STRIPE_SIZE_BYTES]
-            self._write_stripe(stripe)
-
-    def _write_stripe(self, stripe: bytes) -> None:
-        pieces = self._coder.encode(stripe)
-        for number, upload in self._uploads.items():
-            upload.write(pieces[number])
-        if self._local_writer is not None:
-            self._local_writer.write(pieces[self._local_number])
-        if self._quorum.is_impossible:
-            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
-
-    @override
-    def finish(self) -> BlobId:
-        if self._buffer:
-            self._write_stripe(bytes(self._buffer))
-            self._buffer.clear()
-        for upload in self._uploads.values():
-            upload.finish()
-        if self._local_writer is not None:
-            self._local_writer.finish()
-        if not self._quorum.wait():
-            self._quorum.abort()
-            removal.remove_unpublished(self._local, [self._id])
-            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
-        self._is_finished = True
-        return self._id
-
-    @override
-    def abort(self) -> None:
-        if self._is_finished:
-            return
-        for upload in self._uploads.values():
-            upload.abort()
-        self._quorum.abort()
-        if self._local_writer is not None:
-            self._local_writer.abort()
+_RUN_COUNT: Final = 2
+_LOCAL: Final = "(this node)"
 
 
-class _PieceRequest(NamedTuple):
-    """A pending request for one node's piece of a stripe."""
+class _Run(NamedTuple):
+    """The requests for consecutive stripes."""
 
-    peer: BlobPeer
-    pending_read: PendingRead
+    stripes: range
+    gathering: Gathering
+    reads: dict[str, PendingRead]
 
 
 class FragmentReader:
@@ -158,6 +48,7 @@ class FragmentReader:
     Args:
         local: The local fragment, or None if this node has no fragment.
         peers: The nodes that may hold further fragments, with the most likely node first.
+        budget: Limits the memory for read-ahead. None means no limit.
     """
 
     def __init__(
@@ -167,14 +58,21 @@ class FragmentReader:
         local: BlobReader | None,
         fragment_size_bytes: int,
         peers: Iterable[BlobPeer],
+        budget: TransferBudget | None = None,
     ) -> None:
         self._blob_id = blob_id
         self._coder = coder
         self._local = local
-        self._peers = list(peers)
-        self._last_offset, self._last_size_bytes = coder.last_piece(fragment_size_bytes)
-        self.piece_size_bytes = coder.piece_size_bytes(STRIPE_SIZE_BYTES)
-        self.stripe_count = self._last_offset // self.piece_size_bytes + 1
+        self._size_bytes = fragment_size_bytes
+        self._peers = {peer.name: peer for peer in peers}
+        names = [*self._peers] if local is None else [_LOCAL, *self._peers]
+        self._nodes = FragmentNodes(blob_id, coder.profile.data_count, names)
+        self._budget = budget
+        self._reserved_bytes = 0
+        self._runs: deque[_Run] = deque()
+        self._next_stripe = -1
+        self.piece_size_bytes = coder.full_piece_size_bytes
+        self.stripe_count = -(-fragment_size_bytes // self.piece_size_bytes)
 
     def pieces(self, stripe: int) -> list[bytes]:
         """Returns enough distinct pieces of a stripe to decode the stripe.
@@ -182,94 +80,111 @@ class FragmentReader:
         Raises:
             DeviceUnavailableError: Too few pieces are readable, and a node is unreachable.
             CorruptionError: Too few pieces are readable, although all nodes responded.
+            FileNotFoundError: No node has a fragment any more.
         """
-        offset = stripe * self.piece_size_bytes
-        is_last = offset == self._last_offset
-        size_bytes = self._last_size_bytes if is_last else self.piece_size_bytes
-        found: dict[int, bytes] = {}
-        if self._local is not None:
+        runs = self._runs
+        while runs and stripe not in runs[0].stripes:
+            runs.popleft()
+        if stripe == self._next_stripe and self._may_read_ahead():
+            first = runs[-1].stripes.stop if runs else stripe
+            for start in range(first, self.stripe_count, RUN_STRIPES_MAX)[: _RUN_COUNT - len(runs)]:
+                self._start(range(start, start + RUN_STRIPES_MAX))
+        self._next_stripe = stripe + 1
+        # Fragments that are damaged in different stripes of a run can still provide each stripe.
+        if not (runs and self._wait(runs[0])):
+            runs.clear()
+            self._start(range(stripe, stripe + 1))
+            if not self._wait(runs[0]):
+                raise runs.pop().gathering.error()
+        offset = (stripe - runs[0].stripes.start) * self.piece_size_bytes
+        found = runs[0].gathering.found.values()
+        return [bytes(data[offset : offset + self.piece_size_bytes]) for data in found]
+
+    def _may_read_ahead(self) -> bool:
+        if self._budget is None or self._reserved_bytes:
+            return True
+        size_bytes = _RUN_COUNT * RUN_STRIPES_MAX * self._coder.stripe_size_bytes
+        if self._budget.reserve(size_bytes, READ_AHEAD_SHARE):
+            self._reserved_bytes = size_bytes
+        return self._reserved_bytes > 0
+
+    def _start(self, stripes: range) -> None:
+        self._runs.append(_Run(stripes, Gathering(self._nodes), {}))
+        self._send(self._runs[-1])
+
+    def _range_of(self, run: _Run) -> tuple[int, int]:
+        offset = run.stripes.start * self.piece_size_bytes
+        return offset, min(len(run.stripes) * self.piece_size_bytes, self._size_bytes - offset)
+
+    def _send(self, run: _Run) -> None:
+        for name in run.gathering.next_nodes():
+            if name != _LOCAL:
+                run.reads[name] = self._peers[name].start_read(self._blob_id, *self._range_of(run))
+
+    def _wait(self, run: _Run) -> bool:
+        """Returns whether enough fragments have arrived."""
+        gathering, pending = run.gathering, run.gathering.pending
+        while not gathering.is_complete:
+            self._send(run)
+            if not pending:
+                return False
+            name = max(pending, key=pending.__getitem__)  # Overdue nodes come last.
             try:
-                self._add_piece(self._local.read(offset, size_bytes), found)
-            except FAILOVER_ERRORS:
-                self._local = None
-        needed_count = self._coder.profile.data_count
-        untried, requested, slow_count = list(self._peers), list[_PieceRequest](), 0
-        unresponsive: list[str] = []
-        while len(found) < needed_count:
-            while untried and len(requested) < needed_count - len(found) + slow_count:
-                peer = untried.pop(0)
-                requested.append(
-                    _PieceRequest(peer, peer.start_read(self._blob_id, offset, size_bytes))
-                )
-            if not requested:
-                raise self._too_few_fragments_error(len(found), unresponsive)
-            request = requested.pop(0)
-            try:
-                piece = request.pending_read.wait(HEDGE_AFTER_S)
-                if piece is None:
-                    slow_count += 1
-                    requested.append(request)
-                    self._deprioritize(request.peer)
+                data = self._receive(run, name)
+                if data is None:
+                    pending[name] = pending.pop(name)  # Overdue nodes take turns.
+                    for each in self._runs:
+                        each.gathering.hedge([name])
                 else:
-                    self._add_piece(piece, found)
+                    gathering.add(name, self._coder.parse_header(data).number, data)
             except FAILOVER_ERRORS as error:
-                if isinstance(error, DeviceError):
-                    unresponsive.append(request.peer.name)
-                self._deprioritize(request.peer)
-        return list(found.values())
+                gathering.fail(name, error)
+        return True
 
-    def _add_piece(self, piece: bytes, found: dict[int, bytes]) -> None:
-        found[self._coder.parse_header(piece).number] = piece
-
-    def _deprioritize(self, peer: BlobPeer) -> None:
-        self._peers.remove(peer)
-        self._peers.append(peer)
-
-    def _too_few_fragments_error(self, found_count: int, unresponsive: Sequence[str]) -> Exception:
-        needed = self._coder.profile.data_count
-        if unresponsive:
-            return DeviceUnavailableError(
-                f"only {found_count} of {needed} required fragments of blob "
-                f"{self._blob_id.hex()} are available. More fragments may be on nodes that "
-                f"cannot be reached: {', '.join(unresponsive)}"
-            )
-        return CorruptionError(
-            f"blob {self._blob_id.hex()}",
-            f"only {found_count} of {needed} required fragments are readable",
-        )
+    def _receive(self, run: _Run, name: str) -> bytes | None:
+        if name == _LOCAL and self._local is not None:
+            return self._local.read(*self._range_of(run))
+        return run.reads[name].wait(HEDGE_AFTER_S)
 
     def close(self) -> None:
-        """Closes the local fragment."""
+        """Releases the buffers, and closes the local fragment."""
+        self._runs.clear()
+        if self._budget is not None and self._reserved_bytes:
+            self._budget.release(self._reserved_bytes)
+            self._reserved_bytes = 0
         if self._local is not None:
             self._local.close()
 
 
-def find_fragments(
-    blob_id: BlobId, coder: Coder, local: Blobs, peers: Sequence[BlobPeer]
-) -> tuple[FragmentReader, int]:
-    """Returns the fragments and the size of a blob. This call blocks.
+def open_coded(
+    blob_id: BlobId,
+    coder: Coder,
+    local: Blobs,
+    peers: Sequence[BlobPeer],
+    budget: TransferBudget | None = None,
+) -> BlobReader:
+    """Opens an erasure-coded blob. This call blocks.
 
     Raises:
         DeviceUnavailableError: No reachable node has a fragment, and a node is unreachable.
         FileNotFoundError, CorruptionError: No node has a fragment.
     """
     try:
-        reader = local.open(blob_id)
-        try:
-            offset, _ = coder.last_piece(reader.size_bytes)
-            header = reader.read(offset, HEADER_SIZE_BYTES)
-            size_bytes = coder.blob_size_bytes(reader.size_bytes, header)
-        except BaseException:
-            reader.close()
-            raise
+        fragment = open_fragment(local, blob_id)
     except FAILOVER_ERRORS as error:
-        return _find_on_peers(blob_id, coder, peers, error)
-    return FragmentReader(blob_id, coder, reader, reader.size_bytes, peers), size_bytes
+        reader = None
+        fragment_size_bytes, size_bytes = _find_on_peers(blob_id, coder, peers, error)
+    else:
+        reader = fragment.reader
+        fragment_size_bytes, size_bytes = reader.size_bytes, fragment.blob_size_bytes
+    fragments = FragmentReader(blob_id, coder, reader, fragment_size_bytes, peers, budget)
+    return _CodedReader(blob_id, coder, fragments, size_bytes)
 
 
 def _find_on_peers(
     blob_id: BlobId, coder: Coder, peers: Sequence[BlobPeer], local_error: Exception
-) -> tuple[FragmentReader, int]:
+) -> tuple[int, int]:
+    """Returns the size of a fragment and the size of the blob."""
     unresponsive: list[str] = []
     for peer in peers:
         try:
@@ -286,20 +201,13 @@ def _find_on_peers(
         except DeviceError:
             unresponsive.append(peer.name)
             continue
-        return FragmentReader(blob_id, coder, None, fragment_size_bytes, peers), size_bytes
+        return fragment_size_bytes, size_bytes
     if unresponsive:
         raise DeviceUnavailableError(
             f"no fragment of blob {blob_id.hex()} was found. Fragments may be on nodes that "
             f"cannot be reached: {', '.join(unresponsive)}"
         ) from local_error
     raise local_error
-
-
-def open_coded(
-    blob_id: BlobId, coder: Coder, local: Blobs, peers: Sequence[BlobPeer]
-) -> BlobReader:
-    """Opens an erasure-coded blob. Blocks, and raises the same errors as `find_fragments`."""
-    return _CodedReader(blob_id, coder, *find_fragments(blob_id, coder, local, peers))
 
 
 class _CodedReader:
@@ -325,7 +233,7 @@ class _CodedReader:
             raise CorruptionError(f"blob {self._blob_id.hex()}", detail)
         parts = []
         while offset < end:
-            number, start = divmod(offset, STRIPE_SIZE_BYTES)
+            number, start = divmod(offset, self._coder.stripe_size_bytes)
             if number != self._stripe_number:
                 self._stripe = self._coder.decode(self._fragments.pieces(number))
                 self._stripe_number = number
@@ -336,7 +244,7 @@ class _CodedReader:
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
         """See `BlobReader.read_cached`."""
-        number, start = divmod(offset, STRIPE_SIZE_BYTES)
+        number, start = divmod(offset, self._coder.stripe_size_bytes)
         if number != self._stripe_number or start + size_bytes > len(self._stripe):
             return None
         return memoryview(self._stripe)[start : start + size_bytes]

@@ -3,7 +3,8 @@
 - `create` and `store_all` write to the local devices and to the other holders in parallel. The
   write is acknowledged when enough replicas are durable, and the remaining replicas finish in the
   background.
-- `create` sends one fragment of a large blob to each holder (`rucket.cluster.blobs.coded_blobs`).
+- `create` sends one fragment of a large blob to each holder
+  (`rucket.cluster.blobs.fragment_writers`).
 - `open` reads the local replica. If that replica is missing, corrupt or on a lost device, the read
   fails over to another node.
 - `delete` removes the local replica and the replicas on the blob's reachable holders.
@@ -22,7 +23,8 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from rucket import removal
-from rucket.cluster.blobs.coded_blobs import FragmentWriters, open_coded
+from rucket.cluster.blobs.coded_blobs import open_coded
+from rucket.cluster.blobs.fragment_writers import FragmentWriters
 from rucket.cluster.blobs.replica_readers import (
     FAILOVER_ERRORS,
     ReplicatedReader,
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
+    from rucket.ports.blob_streams import TransferBudget
     from rucket.ports.blobs import BlobReader
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
@@ -104,6 +107,7 @@ class ReplicatedBlobs(Blobs):
 
     Args:
         local: The local blob store.
+        budget: Limits the buffers for erasure-coded blobs. None means no limit.
     """
 
     def __init__(
@@ -113,7 +117,9 @@ class ReplicatedBlobs(Blobs):
         threads: Threads,
         random: Random,
         redundancy: Redundancy = DEFAULT_REDUNDANCY,
+        budget: TransferBudget | None = None,
     ) -> None:
+        self._budget = budget
         self._local = local
         self._members = members
         self._threads = threads
@@ -176,7 +182,7 @@ class ReplicatedBlobs(Blobs):
         if reachable_count < needed_count:
             return None
         writers = FragmentWriters(
-            blob_id, size_bytes, coder_for(profile), self._local, self._threads
+            blob_id, size_bytes, coder_for(profile), self._local, self._threads, self._budget
         )
         try:
             return writers.start(members, holders, needed_count)
@@ -341,7 +347,9 @@ class ReplicatedBlobs(Blobs):
         peers = self._members.peers_for(blob_id)
         coding = coding_of(blob_id)
         if coding is not None:
-            return open_coded(blob_id, coder_for(Profile(*coding)), self._local, peers)
+            return open_coded(
+                blob_id, coder_for(Profile(*coding)), self._local, peers, self._budget
+            )
         try:
             reader = self._local.open(blob_id)
         except FAILOVER_ERRORS as error:

@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.fragments.open_fragments import OpenFragments
+from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.fullness import is_in_full_minority
 from rucket.cluster.log.snapshot_install import install_snapshot
 from rucket.daemon.declarations import DECLARATIONS
@@ -72,7 +74,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.notifications.origins import AttributedCommits
 from rucket.service.open_readers import OpenReaders
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.upload_memory import TransferMemory, UploadMemory
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
@@ -441,10 +443,16 @@ def _build_client(
             service_settings.node_id,
         )
     blobs: Blobs = devices.blobs
+    memory, blob_streams = UploadMemory(settings.server.body_memory_bytes_max), None
     if cluster is not None:
+        threads = SystemThreads()
+        budget = TransferMemory(memory, threads.lock())
         blobs = ReplicatedBlobs(
-            devices.blobs, cluster.members, SystemThreads(), random, settings.cluster.redundancy
+            devices.blobs, cluster.members, threads, random, settings.cluster.redundancy, budget
         )
+        if serves_requests:
+            fragments = OpenFragments(devices.blobs, tasks)
+            blob_streams = FragmentStreams(fragments, cluster.members, tasks, clock, budget)
     encryption = ObjectEncryption(
         settings.storage.encryption.key_ring(),
         is_enabled=settings.storage.encryption.enabled,
@@ -481,7 +489,8 @@ def _build_client(
         settings=service_settings,
         encryption=encryption,
         readers=OpenReaders(settings.storage.garbage.reader_lease_s),
-        upload_memory=UploadMemory(settings.server.body_memory_bytes_max),
+        upload_memory=memory,
+        blob_streams=blob_streams,
         offloading_index=offloading_index,
         node_count=lambda: 1 if members is None else len(members.full_map.nodes),
         cluster=None if cluster is None else node,

@@ -19,6 +19,7 @@ from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
+from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_for_peers
 from rucket.cluster.members import Members
@@ -206,10 +207,10 @@ async def serve_replicas(
         GroupDigestVerifier(local, lambda: closing(open_index())),
         MonitoringFiles(directory, context.clock).respond,
     )
-    links = LinkService(local, tasks)
+    links = LinkService(local, tasks, fragments=OpenFragments(local, tasks))
     if tracing is not None:
         application = tracing.trace_nodes(application, _SPAN_NAME)
-        links = LinkService(local, tasks, partial(tracing.begin_node_span, _SPAN_NAME))
+        links.begin_span = partial(tracing.begin_node_span, _SPAN_NAME)
     server = await serve_nodes(
         settings,
         links.wrap(application),

@@ -37,6 +37,7 @@ from rucket.model.link_messages import (
     lane_of_read,
 )
 from rucket.net.cluster.link_session import Call, LinkSession
+from rucket.ports.blob_streams import StoredBytes
 from rucket.ports.replicas import BlobHead, ReplicaUpload
 
 if TYPE_CHECKING:
@@ -97,7 +98,7 @@ class PeerLink:
         self._is_closed = False
         # Only the dialer's thread modifies the remaining attributes.
         self._sessions: tuple[LinkSession, ...] = ()
-        self._reads: set[Future[BlobHead]] = set()
+        self._reads: dict[int, Callable[[StoredBytes | Exception], None]] = {}
         self._queued_reads: dict[Lane, deque[tuple[Call, int]]] = {lane: deque() for lane in Lane}
         self._reading_bytes = dict.fromkeys(Lane, 0)
 
@@ -139,8 +140,8 @@ class PeerLink:
     def _check(self) -> None:
         if self.stalled_s > READ_STALL_S_MAX:
             # The calls keep their share of the window until they are answered or aborted.
-            for result in list(self._reads):
-                self._complete_read(result, self._unavailable())
+            for number in list(self._reads):
+                self._complete_read(number, self._unavailable())
         for session in self._sessions:
             session.check()
 
@@ -217,27 +218,49 @@ class PeerLink:
 
         The future completes within a bounded time, and raises the same errors as `BlobPeer.read`.
         """
-        number, result = next(self._numbers), Future[BlobHead]()
-        lane, cost_bytes = lane_of_read(size_bytes), size_bytes + CALL_COST_BYTES
+        result = Future[BlobHead]()
 
-        def on_done(reply: Reply | None, body: memoryview) -> None:
-            self._complete_read(result, self._outcome(blob_id, offset, size_bytes, reply, body))
+        def on_done(outcome: StoredBytes | Exception) -> None:
+            if isinstance(outcome, Exception):
+                result.set_exception(outcome)
+            else:
+                result.set_result(BlobHead(outcome.size_bytes, bytes(outcome.data)))
+
+        request = Read(next(self._numbers), blob_id, offset, size_bytes, trace)
+        self._dialer.post(partial(self._queue_read, request, on_done))
+        return result
+
+    def read_fragment(
+        self,
+        blob_id: BlobId,
+        offset: int,
+        size_bytes: int,
+        on_done: Callable[[StoredBytes | Exception], None],
+        trace: str = "",
+    ) -> None:
+        """See `FragmentSource.read_fragment`. Call this only on the dialer's thread."""
+        request = Read(next(self._numbers), blob_id, offset, size_bytes, trace, is_streamed=True)
+        self._queue_read(request, on_done)
+
+    def _queue_read(
+        self, request: Read, on_done: Callable[[StoredBytes | Exception], None]
+    ) -> None:
+        lane, cost_bytes = lane_of_read(request.size_bytes), request.size_bytes + CALL_COST_BYTES
+        if len(self._queued_reads[lane]) >= QUEUED_READS_MAX:
+            on_done(self._unavailable())
+            return
+
+        def on_reply(reply: Reply | None, body: memoryview) -> None:
+            self._complete_read(request.call, self._outcome(request, reply, body))
             self._reading_bytes[lane] -= cost_bytes
             if self._queued_reads[lane]:
                 self._dialer.post(partial(self._start_reads, lane))
 
-        def queue() -> None:
-            self._reads.add(result)
-            if len(self._queued_reads[lane]) >= QUEUED_READS_MAX:
-                self._complete_read(result, self._unavailable())
-                return
-            self._queued_reads[lane].append((call, cost_bytes))
-            self._start_reads(lane)
-
-        header = encode_header(Read(number, blob_id, offset, size_bytes, trace))
-        call = Call(number, Lane.CONTROL, header, b"", on_done, may_retry=True)
-        self._dialer.post(queue)
-        return result
+        self._reads[request.call] = on_done
+        header = encode_header(request)
+        call = Call(request.call, Lane.CONTROL, header, b"", on_reply, may_retry=True)
+        self._queued_reads[lane].append((call, cost_bytes))
+        self._start_reads(lane)
 
     def _start_reads(self, lane: Lane) -> None:
         queued = self._queued_reads[lane]
@@ -247,27 +270,23 @@ class PeerLink:
             self._start(call)
 
     def _outcome(
-        self, blob_id: BlobId, offset: int, size_bytes: int, reply: Reply | None, body: memoryview
-    ) -> BlobHead | Exception:
+        self, request: Read, reply: Reply | None, body: memoryview
+    ) -> StoredBytes | Exception:
         if reply is None or reply.status is Status.TIMED_OUT:
             return self._unavailable()
         if reply.status is Status.MISSING:
-            return FileNotFoundError(f"node {self._peer.name} has no blob {blob_id.hex()}")
+            return FileNotFoundError(f"node {self._peer.name} has no blob {request.blob_id.hex()}")
         if reply.status is not Status.OK:
             return self._peer_error(body)
-        expected_bytes = max(0, min(size_bytes, reply.size_bytes - offset))
+        expected_bytes = max(0, min(request.size_bytes, reply.size_bytes - request.offset))
         if len(body) != expected_bytes or reply.crc != crc32c(body):
             return DeviceError(f"a blob from node {self._peer.name} was corrupted in transit")
-        return BlobHead(reply.size_bytes, bytes(body))
+        return StoredBytes(reply.size_bytes, body, reply.piece)
 
-    def _complete_read(self, result: Future[BlobHead], outcome: BlobHead | Exception) -> None:
-        if result not in self._reads:
-            return  # The read has already timed out.
-        self._reads.remove(result)
-        if isinstance(outcome, Exception):
-            result.set_exception(outcome)
-        else:
-            result.set_result(outcome)
+    def _complete_read(self, number: int, outcome: StoredBytes | Exception) -> None:
+        on_done = self._reads.pop(number, None)
+        if on_done is not None:  # Otherwise, the read has already timed out.
+            on_done(outcome)
 
     def send_batch(
         self,

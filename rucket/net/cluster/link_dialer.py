@@ -1,9 +1,15 @@
-"""Opens blob links over TLS. A single thread per process serves the links to all peers."""
+"""Opens blob links over TLS.
+
+A single thread per process serves the links that worker threads use. Streamed reads have separate
+links on the main event loop, so their data never changes threads.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import threading
+from contextlib import suppress
+from contextvars import Context
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, cast
 
@@ -81,10 +87,31 @@ class LinkLoop:
         await asyncio.sleep(0)
 
 
+class MainLoop:
+    """The event loop that serves requests. It must be running when the first link is opened."""
+
+    def __init__(self) -> None:
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def post(self, work: Callable[[], None]) -> None:
+        """See `Dialer.post`. Does nothing if no link was ever opened or the loop is closed."""
+        if self._loop is not None:
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(work)
+
+    def spawn(self, coroutine: Coroutine[None, None, None]) -> None:
+        """Starts a task that is independent of the current request."""
+        self._loop = asyncio.get_running_loop()
+        task = self._loop.create_task(coroutine, context=Context())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+
 class TlsDialer(Dialer):
     """Opens blob links, using an HTTP client's address, TLS context and timeout."""
 
-    def __init__(self, loop: LinkLoop, client: HttpClient) -> None:
+    def __init__(self, loop: LinkLoop | MainLoop, client: HttpClient) -> None:
         self._loop = loop
         self._client = client
         self._threads = ElasticThreads(1, "dial")

@@ -51,7 +51,7 @@ from rucket.model.replica_messages import (
     decode_sizes,
 )
 from rucket.net.cluster.link_client import PeerLink
-from rucket.net.cluster.link_dialer import TlsDialer
+from rucket.net.cluster.link_dialer import MainLoop, TlsDialer
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.refused_connections import explain_certificate_error
 from rucket.net.elastic_threads import ElasticThreads
@@ -76,6 +76,7 @@ if TYPE_CHECKING:
     from rucket.model.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.net.http_client import Connection, HttpClient, HttpResponse
+    from rucket.ports.blob_streams import StoredBytes
     from rucket.ports.clock import Clock
     from rucket.ports.spans import Span
 
@@ -141,11 +142,13 @@ class ReplicaClient(BlobPeer):
         self._owns_watch = watch is None
         self._watch = watch or PeerMonitor()
         self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
+        self._stream_link = PeerLink(self, TlsDialer(MainLoop(), client), clock)
         self._watch.add(self)
 
     def close(self) -> None:
         """Waits a bounded time for requests in progress, then closes all connections."""
         self._link.close(SYNC_TIMEOUT_S)
+        self._stream_link.close(0.0)
         self._threads.close()
         self._readers.close()
         self._is_closed.set()
@@ -185,6 +188,7 @@ class ReplicaClient(BlobPeer):
         now_s = self._clock.monotonic_s()
         self._reported = reported
         self._link.check()
+        self._stream_link.check()
         self._client.close(IDLE_S_MAX)
         with suppress(RuntimeError):  # this client is being closed
             if self._needs_probe(now_s):
@@ -205,7 +209,8 @@ class ReplicaClient(BlobPeer):
             return self._was_needed or not is_reported_down
         with self.changed:
             since_s = min(self._busy.values(), default=now_s)
-        return is_reported_down or max(now_s - since_s, self._link.stalled_s) > WAIT_S_MAX
+        stalled_s = max(now_s - since_s, self._link.stalled_s, self._stream_link.stalled_s)
+        return is_reported_down or stalled_s > WAIT_S_MAX
 
     def _send_heartbeat(self) -> None:
         """Sends a heartbeat request over HTTP."""
@@ -241,6 +246,7 @@ class ReplicaClient(BlobPeer):
         for connection in busy:
             connection.interrupt()
         self._link.reset()
+        self._stream_link.reset()
         self._client.close()
         self._detector.mark_failed()
         if not was_unreachable:
@@ -378,6 +384,22 @@ class ReplicaClient(BlobPeer):
             pending_read = Future()
             pending_read.set_exception(self._unavailable())
         return _PendingRead(pending_read.result)
+
+    @override
+    def read_fragment(
+        self,
+        blob_id: BlobId,
+        offset: int,
+        size_bytes: int,
+        on_done: Callable[[StoredBytes | Exception], None],
+    ) -> None:
+        span = self._begin_span("read replica")
+
+        def end(outcome: StoredBytes | Exception) -> None:
+            span.end("failed" if isinstance(outcome, Exception) else "")
+            on_done(outcome)
+
+        self._stream_link.read_fragment(blob_id, offset, size_bytes, end, _trace_of(span))
 
     @override
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:

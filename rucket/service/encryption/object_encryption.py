@@ -336,7 +336,16 @@ class ObjectOpener:
             offset, stop = max(first, start) - start, min(end - start, extent.size_bytes)
             if offset < stop:
                 shifted = opener if not start else _ShiftedOpener(opener, start)
-                spans.append(BlobSpan(BlobId(extent.blob_id), offset, stop - offset, shifted))
+                spans.append(
+                    BlobSpan(
+                        BlobId(extent.blob_id),
+                        offset,
+                        stop - offset,
+                        shifted,
+                        extent.size_bytes,
+                        self._data_key.chunk_size_bytes,
+                    )
+                )
             start += extent.size_bytes
         return spans
 

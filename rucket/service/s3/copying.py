@@ -392,7 +392,9 @@ class _SourceReader:
         context = self.context
         opener = self.encryption.opener(source)
         try:
-            body = await open_content(context.blobs, context.tasks, content, span, opener)
+            body = await open_content(
+                context.blobs, context.tasks, content, span, opener, context.blob_streams
+            )
         except FileNotFoundError as error:
             self._record_missing(content, error)
             return None

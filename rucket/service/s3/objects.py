@@ -310,7 +310,9 @@ async def _open_object(
             await encryption.load_key(metadata.encryption, context.tasks)
             opener = encryption.opener(metadata)
         try:
-            body = await open_content(context.blobs, context.tasks, content, span, opener)
+            body = await open_content(
+                context.blobs, context.tasks, content, span, opener, context.blob_streams
+            )
         except FileNotFoundError as error:
             blob_ids = {extent.blob_id for extent in content.extents}
             if blob_ids & missing_blob_ids or len(missing_blob_ids) >= OPEN_ATTEMPTS_MAX:

@@ -9,6 +9,8 @@ Only the chunks of a single upload are written in order. The service never calls
 from __future__ import annotations
 
 import logging
+from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
 
     from rucket.model.link_messages import ClientMessage, ServerMessage
     from rucket.ports.asgi import Application, Receive, Scope, Send
+    from rucket.ports.blob_streams import FragmentSource, StoredBytes
     from rucket.ports.blobs import BlobReader, BlobWriter
     from rucket.ports.disk import Buffer
     from rucket.ports.duplex import Duplex
@@ -86,9 +89,11 @@ class LinkService:
     Args:
         tasks: a dedicated thread pool. See `ReplicaApp` for the reason.
         begin_span: starts a trace span for a request, as a child of the given remote span.
+        fragments: serves streamed reads. If None, they are served as ordinary reads.
 
     Attributes:
-        reserved_bytes: the memory that is reserved for the pending requests of all links.
+        reserved_bytes: the memory that is reserved for the pending requests and the unsent
+            replies of all links.
     """
 
     def __init__(
@@ -96,7 +101,9 @@ class LinkService:
         store: ReplicaStore,
         tasks: Tasks,
         begin_span: Callable[[str], Span] = lambda _: NO_SPAN,
+        fragments: FragmentSource | None = None,
     ) -> None:
+        self.fragments = fragments
         self.store = store
         self.tasks = tasks
         self.begin_span = begin_span
@@ -126,7 +133,10 @@ class ServedLink(ServingHandler):
         self._reader = FrameReader()
         self._writer = FrameWriter()
         self._uploads: dict[int, _Upload] = {}
-        self._reserved_bytes = 0
+        self._streamed_reads = {Lane.SMALL: deque[Read](), Lane.BULK: deque[Read]()}
+        self._streamed_count = 0  # The number of streamed reads that have not started.
+        self._is_updating = False
+        self._reserved_bytes = self._unsent_bytes = 0
         self._task_count = 0
         self._is_stopping = self._is_closed = False
         self._has_received = self._needs_keep_alive = False
@@ -161,6 +171,10 @@ class ServedLink(ServingHandler):
     def closed(self) -> None:
         self._is_closed = True
         self._reader, self._writer = FrameReader(), FrameWriter()
+        self._service.reserved_bytes -= self._unsent_bytes
+        self._unsent_bytes = 0
+        while self._streamed_count:
+            self._next_streamed_read()
         for number in list(self._uploads):
             self._cancel(number)
 
@@ -189,16 +203,21 @@ class ServedLink(ServingHandler):
 
     def _update(self) -> None:
         """Sends the queued frames, applies backpressure and completes a graceful stop."""
-        if self._is_closed:
+        if self._is_closed or self._is_updating:
             return
         stream = self._stream
-        while self._writer.queued_bytes and stream.is_writable:
-            stream.write(self._writer.take())
+        while (self._writer.queued_bytes or self._streamed_count) and stream.is_writable:
+            if self._writer.queued_bytes:
+                stream.write(self._writer.take())
+            elif not self._start_streamed_read():
+                break
+        self._service.reserved_bytes += self._writer.queued_bytes - self._unsent_bytes
+        self._unsent_bytes = self._writer.queued_bytes
         # A link without running work must be read, because only its next message can free memory.
         is_full = self._service.reserved_bytes > MEMORY_BYTES_MAX
         stream.set_reading(enabled=not (is_full and self._task_count))
         is_busy = self._task_count or self._uploads or self._writer.queued_bytes
-        if self._is_stopping and not is_busy:
+        if self._is_stopping and not (is_busy or self._streamed_count):
             self._is_closed = True
             stream.close()
 
@@ -214,6 +233,10 @@ class ServedLink(ServingHandler):
             case StorePiece():
                 self._reserve(len(body))
                 self._add_chunk(header, body)
+            case Read(is_streamed=True) if self._service.fragments is not None:
+                self._reserve(0)
+                self._streamed_count += 1
+                self._streamed_reads[lane_of_read(header.size_bytes)].append(header)
             case Read():
                 self._reserve(header.size_bytes)
                 self._read(header)
@@ -274,6 +297,44 @@ class ServedLink(ServingHandler):
 
     # --- reads
 
+    def _next_streamed_read(self) -> Read:
+        """Dequeues a read. Small and large reads take turns."""
+        reads = self._streamed_reads
+        lane = next(lane for lane in reads if reads[lane])
+        reads[lane] = reads.pop(lane)
+        self._streamed_count -= 1
+        self._release(0)
+        return reads[lane].popleft()
+
+    def _start_streamed_read(self) -> bool:
+        """Starts a read if memory allows. Reads wait until their replies can be sent."""
+        service = self._service
+        if service.reserved_bytes > MEMORY_BYTES_MAX and self._task_count:
+            return False
+        assert service.fragments is not None, "streamed reads are supported"
+        read = self._next_streamed_read()
+        self._reserve(read.size_bytes)
+        self._task_count += 1
+        on_done = partial(self._end_streamed_read, read, self._begin_span(read.trace))
+        self._is_updating = True  # A cached read ends immediately.
+        try:
+            service.fragments.read_fragment(
+                BlobId(read.blob_id), read.offset, read.size_bytes, on_done
+            )
+        finally:
+            self._is_updating = False
+        return True
+
+    def _end_streamed_read(self, read: Read, span: Span, outcome: StoredBytes | Exception) -> None:
+        self._task_count -= 1
+        if isinstance(outcome, Exception):
+            span.end(type(outcome).__name__)
+            self._reply(read.call, read.size_bytes, outcome)
+        else:
+            span.end()
+            self._send_data(read, *outcome)
+        self._update()
+
     def _read(self, request: Read) -> None:
         span = self._begin_span(request.trace)
         found = self._read_cached(request)
@@ -322,9 +383,15 @@ class ServedLink(ServingHandler):
         else:
             self._send_data(request, *found)
 
-    def _send_data(self, request: Read, blob_size_bytes: int, data: Buffer) -> None:
+    def _send_data(
+        self,
+        request: Read,
+        blob_size_bytes: int,
+        data: Buffer,
+        piece: tuple[int, int] | None = None,
+    ) -> None:
         self._release(request.size_bytes)
-        reply = Reply(request.call, Status.OK, blob_size_bytes, crc32c(data))
+        reply = Reply(request.call, Status.OK, blob_size_bytes, crc32c(data), piece)
         self._send(reply, data, lane_of_read(request.size_bytes))
 
     # --- writes

@@ -14,12 +14,14 @@ from rucket.cluster.blobs import (
     surplus_replicas,
 )
 from rucket.cluster.consensus import raft_log
+from rucket.cluster.fragments import open_fragments
 from rucket.cluster.log import catch_up, raft_log_storage
 from rucket.daemon.membership import index_freshness
 from rucket.jobs import compaction, garbage, missed_deletions, reencoding
 from rucket.service.s3 import ingest
 from rucket.wire.sigv4 import header_auth
 from tests.simulation.consensus.cluster import replaced
+from tests.simulation.transfers.limits import TRANSFER_LIMITS
 from tests.unit.state.applied_log import removing_at_most
 
 if TYPE_CHECKING:
@@ -33,6 +35,8 @@ ORPHAN_INTERVAL_S: Final = 3.0
 def small_limits(*, has_short_journals: bool) -> Iterator[None]:
     """Shortens the product's timers and lowers its batch sizes for the duration of a run."""
     limits = [
+        *TRANSFER_LIMITS,
+        (open_fragments, "OPEN_S_MAX", 2.0),
         (replica_repair, "IN_FLIGHT_GRACE_MS", 1000),
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),

@@ -13,6 +13,8 @@ from typing_extensions import override
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+from rucket.cluster.fragments.open_fragments import OpenFragments
+from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_for_peers
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
@@ -29,6 +31,7 @@ from rucket.jobs.compaction import close_removed_segments
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
 from rucket.observe.repair_metrics import RepairMetrics
+from rucket.service.upload_memory import TransferMemory
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.retention import CheckpointLogRetention
 from rucket.store.index.change_tracking import ChangeTrackingIndex
@@ -37,6 +40,7 @@ from rucket.store.log_cursors import CursorLogRetention, StreamLogRetention
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
+from rucket.wire.internode.link_server import LinkService
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.situations import Situation
 from tests.simulation.cluster.ways import Ways
@@ -146,6 +150,7 @@ class NodeWorld(World):
         self.log: ReplicatedLog | None = None
         self._members: dict[Process, Members] = {}
         self._ways: dict[Process, Ways] = {}
+        self._links: dict[Process, LinkService] = {}
         self._serving: dict[Process, Any] = {}
         scheduler = cluster.scheduler
         super().__init__(
@@ -303,6 +308,11 @@ class NodeWorld(World):
             return running.process, self._serving[running.process]
         return None
 
+    def link_service(self) -> tuple[Process, LinkService]:
+        """Returns the running process that accepts blob links, and its service."""
+        process, _ = self.serving_blobs()
+        return process, self._links[process]
+
     def watermark_hlc(self) -> int:
         """Down to where anybody reads here; asked of a process that runs."""
         served = self.serving_blobs()
@@ -344,6 +354,12 @@ class NodeWorld(World):
             update = partial(_update, members)
             follow = follow_nodes(gateway.tasks, gateway.index, self.config.cluster, update)
             gateway.tasks.spawn_essential(follow, "nodes")
+            own, tasks = self._serving[process], gateway.tasks
+            fragments = OpenFragments(own, tasks)
+            self._links[process] = LinkService(own, tasks, fragments=fragments)
+            budget = TransferMemory(gateway.upload_memory, SimulatedThreads(process).lock())
+            streams = FragmentStreams(fragments, members, tasks, gateway.clock, budget)
+            gateway = replace(gateway, blob_streams=streams)
         backlog = ClusterRepairBacklog(
             members,
             repair_work_file(directory).read,

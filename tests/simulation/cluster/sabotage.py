@@ -33,6 +33,7 @@ from rucket.store.blobs.mirrors import open_mirrors
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.group_sync import GroupSync
 from rucket.wire import app
+from rucket.wire.internode import link_server
 from rucket.wire.s3.protocol.put_guard import PutGuard
 from rucket_platform.histories.linearizability import ConsistencyError
 from tests.simulation.cluster.claims import FalseClaimError
@@ -251,6 +252,9 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         "key-changes-on-a-lagging-node",
         ValidKeyRefusedError,
         [(app, "PutGuard", partial(PutGuard, is_accepted=True))],
+    ),
+    "the blob link confirms uploads that it has not written": PlantedBug(
+        "power-cut", TooFewCopiesError, [(link_server._Upload, "write", lambda *_: None)]
     ),
     "mirror writes are not synced": PlantedBug(
         "power-cut", NotDurableError, [(open_mirrors, "GroupSync", _SkippedSync)]

@@ -6,7 +6,7 @@
 
 Blocking work is one step here, and can't be interrupted. So what is sent waits in a queue: where
 the sender waits for answers, they come while it does, in any order; the rest arrives some time
-after, or never.
+after, or never. Blob data passes through the production blob link (`tests.simulator.links`).
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rucket.model.errors import (
-    CorruptionError,
     DeviceError,
     DeviceUnavailableError,
     LogPositionLostError,
@@ -25,6 +24,7 @@ from rucket.model.group_messages import confirmation_of, decode_bulk_read, encod
 from rucket.model.replica_messages import HEAD_SIZE_BYTES, decode_batch
 from rucket.ports.replicas import BlobHead, DiskUsage, never_skip
 from tests.simulator.errors import ProcessKilled, SimulationError
+from tests.simulator.links import InlineLink, ScheduledLink
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -42,6 +42,7 @@ _ARRIVES_WITHIN_S = (0.05, 3.0)
 _ARRIVES_ALL_THE_SAME_RATE = 0.2
 _RUN_SIZE_BYTES_MAX = 8192
 _BREAK_RATE = 0.02
+_LINK_FAULT_RATE = 0.01
 _SLOW_RATE = 0.05
 _KNOWN_TO_BE_AWAY_S = 1.0
 
@@ -116,6 +117,30 @@ class Way:
         self._ways = ways
         self._away_until_s = -1.0
         self._unreachable_since_s: float | None = None
+        link = ScheduledLink(ways.process, self, ways.node.machine.clock, ways.random)
+        self.read_fragment = link.read_fragment
+
+    def link_service(self):
+        """Returns the process that accepts a new link and its service, or None."""
+        far = self._ways.node.cluster.nodes.get(self.name)
+        return far.link_service() if self._is_reachable() else None
+
+    def is_routed(self) -> bool:
+        """Whether bytes currently reach the node."""
+        return self._is_reachable()
+
+    def is_fault_due(self) -> bool:
+        """Decides whether a fault hits the next bytes on a link."""
+        return self._ways.node.cluster.is_flaky and self._ways.random.random() < _LINK_FAULT_RATE
+
+    def mark_down(self, _: Exception) -> None:
+        """See `PeerState.mark_down`."""
+        self._is_gone()
+
+    def _over_link(self, transfer: Callable[[InlineLink], T]) -> T:
+        return self._send_request(
+            lambda _, own: transfer(InlineLink(self.name, own, self.is_fault_due))
+        )
 
     @property
     def is_unreachable(self) -> bool:
@@ -184,12 +209,13 @@ class Way:
     # --- copies
 
     def _has_stored(
-        self, blob_ids: Sequence[BlobId], work: Callable[[NodeWorld, Any], None]
+        self, blob_ids: Sequence[BlobId], transfer: Callable[[InlineLink], bool]
     ) -> bool:
-        if not self._has_done(work):
-            return False
-        self._ways.node.cluster.checker.inventories[self.name].acknowledged(blob_ids)
-        return True
+        with suppress(DeviceUnavailableError):
+            if self._over_link(transfer):
+                self._ways.node.cluster.checker.inventories[self.name].acknowledged(blob_ids)
+                return True
+        return False
 
     def send(
         self,
@@ -202,19 +228,9 @@ class Way:
         del may_skip
 
         def take(pieces: Sequence[bytes]) -> bool:
-            def write(_: NodeWorld, own: Any) -> None:
-                writer = own.create_replica(blob_id, size_bytes)
-                try:
-                    for piece in pieces:
-                        self._break_now_and_then()
-                        writer.write(piece)
-                    writer.finish()
-                except BaseException:
-                    if self._ways.process.alive:
-                        writer.abort()
-                    raise
-
-            return self._has_stored([blob_id], write)
+            return self._has_stored(
+                [blob_id], lambda link: link.upload(blob_id, size_bytes, pieces)
+            )
 
         return _Upload(self._ways, take, on_done)
 
@@ -230,7 +246,7 @@ class Way:
 
         def store() -> bool:
             return self._has_stored(
-                [each[0] for each in copies], lambda _, own: own.store_replicas(copies)
+                [each[0] for each in copies], lambda link: link.store_batch(batch)
             )
 
         self._ways.send(Delivery(store, on_done))
@@ -249,18 +265,7 @@ class Way:
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
         """See `BlobPeer.read`."""
-
-        def read(_: NodeWorld, own: Any) -> bytes:
-            reader = own.open(blob_id)
-            try:
-                return bytes(reader.read(offset, size_bytes))
-            finally:
-                reader.close()
-
-        try:
-            return self._send_request(read)
-        except CorruptionError as error:
-            raise DeviceError(f"node {self.name} answers: {error}") from error
+        return self._over_link(lambda link: link.read(blob_id, offset, size_bytes))
 
     def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
         """See `BlobPeer.read_first`."""

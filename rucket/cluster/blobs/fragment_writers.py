@@ -1,0 +1,195 @@
+"""Writes erasure-coded blobs, with one fragment per node (`rucket.cluster.erasure`).
+
+A write encodes one stripe at a time, and streams the pieces to each holder, possibly including this
+node. The write is acknowledged when the number of durable fragments exceeds the number needed for a
+read. Each node stores its fragment as an ordinary blob, under the ID of the whole blob.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
+
+from rucket import removal
+from rucket.cluster.blobs.write_quorum import WriteQuorum
+from rucket.model.errors import (
+    WriteQuorumError,
+)
+from rucket.ports.blobs import BlobWriter
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.cluster.erasure import Coder
+    from rucket.cluster.members import Members
+    from rucket.model.names import BlobId
+    from rucket.ports.blob_streams import TransferBudget
+    from rucket.ports.disk import Buffer
+    from rucket.ports.replicas import ReplicaStore, ReplicaUpload
+    from rucket.ports.threads import Threads
+
+RUN_SIZE_BYTES: Final = 1024 * 1024
+"""Each fragment is sent in runs of this size, regardless of where its pieces end.
+
+A run consists of whole pages, so the holder stores it with a single direct write.
+"""
+
+RUN_SHARE: Final = 1 / 2
+"""If more than this share of the memory budget is in use, each piece is sent separately."""
+
+
+class FragmentWriters(BlobWriter):
+    """Writes an erasure-coded blob. Call `start` first.
+
+    Args:
+        size_bytes: The exact size of the blob.
+        local: The local blob store.
+        budget: Limits the memory for collecting runs. None means no limit.
+    """
+
+    def __init__(
+        self,
+        blob_id: BlobId,
+        size_bytes: int,
+        coder: Coder,
+        local: ReplicaStore,
+        threads: Threads,
+        budget: TransferBudget | None = None,
+    ) -> None:
+        self._id = blob_id
+        self._size_bytes = size_bytes
+        self._coder = coder
+        self._local = local
+        self._threads = threads
+        self._budget = budget
+        self._reserved_bytes = 0
+        self._buffer = bytearray()  # The start of the next stripe.
+        self._unsent: list[list[Buffer]] = [[] for _ in range(coder.profile.fragment_count)]
+        self._unsent_bytes = 0  # For each fragment.
+        self._remaining_bytes = size_bytes
+        self._local_number = -1
+        self._local_writer: BlobWriter | None = None
+        self._uploads: dict[int, ReplicaUpload] = {}
+        self._needed_count = 0
+        self._quorum: WriteQuorum
+        self._is_finished = False
+
+    def start(self, members: Members, holders: Sequence[str], needed_count: int) -> FragmentWriters:
+        """Starts the write. The position of a node in `holders` is its fragment number.
+
+        Raises:
+            StorageFullError, DeviceError: The local fragment cannot be written.
+        """
+        size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
+        self._needed_count = needed_count
+        if members.local_name in holders:
+            self._local_number = holders.index(members.local_name)
+            self._local_writer = self._local.create_replica(self._id, size_bytes)
+        peers_by_number = {
+            number: members.peers_named([name]) for number, name in enumerate(holders)
+        }
+        known_peers = {number: found[0] for number, found in peers_by_number.items() if found}
+        names = [name for number, name in enumerate(holders) if number in known_peers]
+        if self._local_writer is not None:
+            names.append(members.local_name)
+        quorum = self._quorum = WriteQuorum(self._threads, [self._id], members, names, needed_count)
+        self._uploads = {
+            number: peer.send(
+                self._id, size_bytes, quorum.callback_for(peer), quorum.may_skip(peer)
+            )
+            for number, peer in known_peers.items()
+        }
+        return self
+
+    @property
+    @override
+    def blob_id(self) -> BlobId:
+        return self._id
+
+    @override
+    def reserve(self) -> BlobId:
+        return self._id
+
+    @override
+    def write(self, data: Buffer) -> None:
+        view, stripe_size_bytes = memoryview(data), self._coder.stripe_size_bytes
+        while len(view) >= (missing_bytes := stripe_size_bytes - len(self._buffer)):
+            stripe = b"".join((self._buffer, view[:missing_bytes]))
+            self._buffer, view = bytearray(), view[missing_bytes:]
+            self._write_stripe(stripe)
+        self._buffer += view
+
+    def _write_stripe(self, stripe: bytes) -> None:
+        pieces = self._coder.encode(stripe)
+        for unsent, piece in zip(self._unsent, pieces, strict=True):
+            unsent.append(piece)
+        self._unsent_bytes += len(pieces[0])
+        self._remaining_bytes -= len(stripe)
+        if self._remaining_bytes <= 0 or not self._may_collect():
+            self._send(self._unsent_bytes)
+        elif self._unsent_bytes >= RUN_SIZE_BYTES:
+            self._send(RUN_SIZE_BYTES)
+        if self._quorum.is_impossible:
+            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
+
+    def _may_collect(self) -> bool:
+        """Reserves memory for the runs that are being collected and the runs in transit."""
+        if self._budget is None or self._reserved_bytes:
+            return True
+        run_bytes = min(2 * RUN_SIZE_BYTES, self._coder.fragment_size_bytes(self._size_bytes))
+        if self._budget.reserve(run_bytes * len(self._unsent), RUN_SHARE):
+            self._reserved_bytes = run_bytes * len(self._unsent)
+        return self._reserved_bytes > 0
+
+    def _release_memory(self) -> None:
+        if self._budget is not None and self._reserved_bytes:
+            self._budget.release(self._reserved_bytes)
+            self._reserved_bytes = 0
+
+    def _send(self, size_bytes: int) -> None:
+        """Sends the next bytes of every fragment. They must end within the newest piece."""
+        self._unsent_bytes -= size_bytes
+        local_run = b""
+        for number, pieces in enumerate(self._unsent):
+            self._unsent[number] = []
+            if rest_bytes := self._unsent_bytes:
+                newest = memoryview(pieces.pop())
+                pieces.append(newest[:-rest_bytes])
+                self._unsent[number].append(newest[-rest_bytes:])
+            if number in self._uploads:
+                self._uploads[number].write(b"".join(pieces))
+            elif number == self._local_number:
+                local_run = b"".join(pieces)
+        if self._local_writer is not None:
+            self._local_writer.write(local_run)
+
+    @override
+    def finish(self) -> BlobId:
+        if self._buffer:
+            self._write_stripe(bytes(self._buffer))
+            self._buffer.clear()
+        if self._unsent_bytes:
+            self._send(self._unsent_bytes)
+        for upload in self._uploads.values():
+            upload.finish()
+        if self._local_writer is not None:
+            self._local_writer.finish()
+        if not self._quorum.wait():
+            self._quorum.abort()
+            removal.remove_unpublished(self._local, [self._id])
+            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
+        self._is_finished = True
+        self._release_memory()
+        return self._id
+
+    @override
+    def abort(self) -> None:
+        if self._is_finished:
+            return
+        self._release_memory()
+        for upload in self._uploads.values():
+            upload.abort()
+        self._quorum.abort()
+        if self._local_writer is not None:
+            self._local_writer.abort()

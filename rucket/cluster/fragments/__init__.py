@@ -1,0 +1,1 @@
+"""Reads erasure-coded blobs from the fragments on several nodes."""

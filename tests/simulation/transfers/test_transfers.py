@@ -1,0 +1,268 @@
+"""Erasure-coded writes and streamed reads over the real blob link, in virtual time."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from rucket.cluster.blobs.coded_blobs import open_coded
+from rucket.cluster.erasure import Coder
+from rucket.cluster.fragments import open_fragments
+from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, Gathering
+from rucket.model.errors import CorruptionError, DeviceUnavailableError
+from rucket.model.link_messages import CALL_COST_BYTES
+from rucket.net.cluster import link_client
+from rucket.ports.blob_streams import BlobRange
+from rucket.ports.tasks import for_each_concurrently
+from rucket.service.reading import BlobSpan
+from rucket.service.streamed_spans import StreamedSpans
+from rucket.service.upload_memory import TransferMemory
+from rucket.wire.internode import link_server
+from tests.simulation.transfers.limits import STRIPE_BYTES, TRANSFER_LIMITS
+from tests.simulation.transfers.world import FAULTS, TransferWorld
+
+PROFILES = ((2, 2), (3, 2), (4, 2), (8, 4))
+
+
+@pytest.fixture(autouse=True)
+def _small_stripes(monkeypatch):
+    for limit in TRANSFER_LIMITS:
+        monkeypatch.setattr(*limit)
+
+
+@pytest.fixture
+def world():
+    created = TransferWorld(memory_bytes=256 * STRIPE_BYTES)
+    yield created
+    created.check_nothing_is_held()
+
+
+def store(world, stripe_count=40):
+    data = world.random.randbytes(stripe_count * STRIPE_BYTES)
+    return BlobRange(world.write(data), 0, len(data), len(data)), data
+
+
+def run_seed(seed):
+    """Reads random ranges concurrently, while as many nodes fail as the profile tolerates."""
+    profile, memory_bytes = PROFILES[seed % 4], (0, 3, 40, 999, 999)[seed % 5] * STRIPE_BYTES
+    world = TransferWorld(seed, profile, seed % 3, memory_bytes)
+    random, blobs = world.random, {}
+    for _ in range(3):
+        size_bytes = random.randrange(12) * STRIPE_BYTES
+        data = random.randbytes(size_bytes + random.choice((1, 7, 1001, STRIPE_BYTES)))
+        blobs[blob_id := world.write(data)] = data
+        if random.random() < 0.4:
+            world.shuffle(blob_id)
+    for node in random.sample(world.members.peers, random.randrange(3)):
+        node.service.fragments = None  # The node runs an earlier release.
+    for node in random.sample(world.members.peers, profile[1]):
+        fault = partial(random.choice(list(FAULTS.values())), node)
+        world.scheduler.call_later(random.random() * 0.1, fault)
+
+    async def client(_):
+        for _ in range(3):
+            ranges, expected = [], b""
+            for blob_id, data in random.choices(list(blobs.items()), k=random.randint(1, 3)):
+                start = random.choice((0, random.randrange(len(data)), max(0, len(data) - 700)))
+                part = data[start : start + random.choice((1, 300, 3000, len(data)))]
+                ranges.append(BlobRange(blob_id, start, len(part), random.choice((0, len(data)))))
+                expected += part
+            found = await world.read(*ranges, pause_s=random.choice((0, 0, 0.3)))
+            is_correct = found == expected
+            assert is_correct, f"wrong bytes with seed {seed}"
+
+    try:
+        world.run(for_each_concurrently(world.tasks, range(3), client, 3))
+        world.check_nothing_is_held()
+    except BaseException:
+        world.scheduler.close()
+        raise
+
+
+@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 400), marks=pytest.mark.slow)])
+def test_every_range_is_read_correctly_despite_faults(seeds):
+    for seed in seeds:
+        run_seed(seed)
+
+
+def _trust_the_placement(self, name, number, data, add=Gathering.add):
+    add(self, name, self._nodes.positions.get(name, number), data)
+
+
+PLANTED_BUGS = {
+    "a node's position is taken for its fragment number": [
+        (Gathering, "add", _trust_the_placement)
+    ],
+    "checksums are ignored": [
+        (each, "crc32c", lambda *_: 0) for each in (link_client, link_server)
+    ],
+    "buffers are not released": [(TransferMemory, "release", lambda *_: None)],
+}
+
+
+@pytest.mark.parametrize("name", PLANTED_BUGS)
+def test_a_planted_bug_is_found(name, monkeypatch):
+    for patch in PLANTED_BUGS[name]:
+        monkeypatch.setattr(*patch)
+
+    with pytest.raises(AssertionError, match=r"wrong bytes|not released"):
+        list(map(run_seed, range(100)))
+
+
+@pytest.mark.parametrize("fault", ["dies", "freezes", "is partitioned", "has a hung disk"])
+def test_a_node_that_fails_mid_stream_delays_the_read_only_once(world, fault):
+    whole, data = store(world)
+    node = world.remote_holders(whole.blob_id)[0]
+
+    assert world.run(world.read(whole, on_part=partial(FAULTS[fault], node))) == data
+
+    assert 0 < node.link.transferred_bytes < len(data) / 8
+    assert world.scheduler.now_s < 2 * HEDGE_AFTER_S
+
+
+def test_a_healthy_read_neither_decodes_nor_reopens_fragments(world, monkeypatch):
+    whole, data = store(world)
+    monkeypatch.delattr(Coder, "decode")
+    monkeypatch.delattr(Coder, "rebuild")
+
+    assert world.run(world.read(whole)) == data
+
+    assert sorted(node.open_count for node in world.nodes.values()) == [0, 0, 1, 1, 1, 1]
+
+
+@pytest.mark.parametrize("is_shuffled", [False, True])
+def test_a_small_range_transfers_only_its_bytes(world, is_shuffled):
+    whole, data = store(world)
+    if is_shuffled:
+        world.shuffle(whole.blob_id)
+        world.run(world.read(whole))
+
+    for offset in range(10, STRIPE_BYTES, STRIPE_BYTES // 4):
+        before = world.transferred_bytes
+        found = world.run(world.read(whole._replace(offset=offset, size_bytes=200)))
+        assert found == data[offset : offset + 200]
+        assert world.transferred_bytes - before < 300
+
+
+def test_fragments_that_are_damaged_in_different_stripes_are_readable(world):
+    whole, data = store(world)
+    for number, node in enumerate(world.nodes.values()):
+        node.damaged_offset = number * world.coder.full_piece_size_bytes
+
+    assert world.run(world.read(whole)) == data
+    assert read_in_a_thread(world, whole) == data
+
+
+def read_in_a_thread(world, whole):
+    reader = open_coded(whole.blob_id, world.coder, world.local, world.members.peers, world.budget)
+    with closing(reader):
+        return reader.read(0, whole.size_bytes)
+
+
+def test_background_reads_request_runs_and_bypass_a_stalled_node(world):
+    whole, data = store(world)
+    world.members.peers[0].is_partitioned = True
+
+    assert read_in_a_thread(world, whole) == data
+
+    assert world.members.peers[1].open_count <= 11
+
+
+@pytest.mark.parametrize(
+    ("fault", "count", "error"),
+    [
+        ("dies", 3, DeviceUnavailableError),
+        ("freezes", 3, DeviceUnavailableError),
+        ("has a hung disk", 3, DeviceUnavailableError),
+        ("loses its fragments", 3, CorruptionError),
+        ("loses its fragments", 6, FileNotFoundError),
+    ],
+)
+def test_too_few_fragments_end_the_read_with_the_cause(world, fault, count, error):
+    whole, _ = store(world)
+    for node in list(world.nodes.values())[-count:]:
+        FAULTS[fault](node)
+
+    with pytest.raises(error):
+        world.run(world.read(whole))
+
+
+@pytest.mark.parametrize(("offset", "size_bytes"), [(0, 1002), (1000, 2), (5000, 2), (0, 9000)])
+def test_padding_is_never_returned(world, offset, size_bytes):
+    with pytest.raises(CorruptionError):
+        world.run(world.read(BlobRange(world.write(b"x" * 1001), offset, size_bytes)))
+
+
+def test_encrypted_chunks_reach_the_cipher_whole(world):
+    whole, data = store(world, 5)
+    offsets = []
+    opener = SimpleNamespace(open=lambda offset, sealed: offsets.append(offset) or sealed)
+    span = BlobSpan(whole.blob_id, 700, len(data) - 700, opener, len(data), 700)
+
+    assert world.run(StreamedSpans(world.streams, [span, span]).read_all()) == data[700:] * 2
+
+    assert {offset % 700 for offset in offsets} == {0}
+
+
+def test_fragments_are_written_in_equal_runs_and_keep_their_format(world):
+    whole, data = store(world)
+    starts = range(0, len(data), STRIPE_BYTES)
+    stripes = [world.coder.encode(data[start : start + STRIPE_BYTES]) for start in starts]
+
+    stored = {node.blobs[whole.blob_id] for node in world.nodes.values()}
+    assert stored == set(map(b"".join, zip(*stripes, strict=True)))
+    assert set(map(len, world.members.peers[0].chunks[:-1])) == {STRIPE_BYTES}
+
+
+def test_stalled_readers_leave_memory_for_uploads_and_do_not_block_other_reads(world):
+    whole, data = store(world)
+    streams = []
+    for _ in range(200):
+        streams.append(world.streams.open([whole]))
+        world.run(streams[-1].read())
+
+    assert world.memory.transfer_bytes == world.memory.size_bytes_max * 3 / 4
+    assert not world.memory.is_full
+    assert world.run(world.read(whole)) == data
+    assert not any(node.service.reserved_bytes for node in world.nodes.values())
+    for stream in streams:
+        stream.close()
+
+
+def test_a_slow_reader_gives_up_its_read_ahead(world):
+    whole, _ = store(world, 12)
+    held = []
+
+    world.run(
+        world.read(whole, pause_s=1, on_part=lambda: held.append(world.memory.transfer_bytes))
+    )
+
+    assert (held[0], held[-10]) == (8 * STRIPE_BYTES, 0)
+
+
+def test_a_node_reads_no_data_for_a_gateway_that_has_stopped_receiving(world):
+    whole, _ = store(world)
+    node, results = world.members.peers[0], []
+    node.cached_share = 1
+    request = partial(node.read_fragment, whole.blob_id, 0, 20_000, results.append)
+    request()
+    world.run(world.tasks.sleep(0.1))
+    node.link._server.other.set_reading(enabled=False)
+
+    for _ in range(100):
+        request()
+        world.run(world.tasks.sleep(0.01))
+
+    assert 0 < node.service.reserved_bytes <= 100 * CALL_COST_BYTES
+
+
+def test_the_number_of_open_fragments_is_limited(world, monkeypatch):
+    monkeypatch.setattr(open_fragments, "OPEN_COUNT_MAX", 2)
+
+    world.run(world.read(*[store(world, 1)[0] for _ in range(10)]))
+    world.run(world.tasks.sleep(0.1))
+
+    assert max(len(node.readers) for node in world.nodes.values()) == 2

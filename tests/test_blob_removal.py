@@ -100,7 +100,7 @@ _WITHOUT_BLOB_FILES = (
 """Modules that delete or rename other files than blobs and segments."""
 
 _UNPUBLISHED_CALLERS = {
-    "cluster/blobs/coded_blobs.py",
+    "cluster/blobs/fragment_writers.py",
     "cluster/blobs/replicated_blobs.py",
     "cluster/blobs/write_quorum.py",
     "service/blob_batching.py",

@@ -19,6 +19,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.model.errors import CorruptionError
+from rucket.model.raw_buffers import as_c_string
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -180,9 +181,10 @@ class Coder:
             stripe_size_bytes
         )
 
-    def encode(self, stripe: bytes) -> list[bytes]:
+    def encode(self, stripe: Buffer) -> list[bytes]:
         """Returns the pieces of a stripe, ordered by fragment number."""
-        pieces: list[bytes] = self._driver.encode(stripe)
+        data = as_c_string(stripe) if len(stripe) == STRIPE_SIZE_BYTES else bytes(stripe)
+        pieces: list[bytes] = self._driver.encode(data)
         return pieces
 
     def parse_header(self, header: Buffer) -> PieceHeader:
@@ -238,10 +240,10 @@ class Coder:
             if (header.stripe_size_bytes, len(piece)) != expected:
                 raise self._invalid_fragment(pieces)
             by_number[header.number] = piece
+        is_degraded = max(by_number) >= self.profile.data_count
+        copies = [bytes(each) for each in pieces] if is_degraded else []
         for number in range(self.profile.data_count):
-            piece = by_number.get(number) or memoryview(
-                self.rebuild([bytes(each) for each in pieces], number)
-            )
+            piece = by_number.get(number) or memoryview(self.rebuild(copies, number))
             part = piece[HEADER_SIZE_BYTES : HEADER_SIZE_BYTES + remaining_bytes]
             remaining_bytes -= len(part)
             yield part

@@ -229,9 +229,9 @@ class ServerSettings(Section):
         requests_in_flight_max: maximum concurrent requests per worker. Additional requests get 503
             SlowDown with ``Retry-After``.
         max_body_size_bytes: maximum size of a request body. Larger bodies get 400 EntityTooLarge.
-        body_memory_bytes_max: memory per worker for large uploads, in addition to a few hundred KiB
-            per request. When it is exhausted, uploads are read in smaller chunks, and XML documents
-            larger than 128 KiB get 503 SlowDown.
+        body_memory_bytes_max: memory per worker for large uploads and erasure-coded downloads, in
+            addition to a few hundred KiB per request. When it is exhausted, data is transferred in
+            smaller chunks, and XML documents larger than 128 KiB get 503 SlowDown.
         aws_bucket_defaults: create buckets with the current AWS defaults: ACLs disabled
             (``BucketOwnerEnforced``), public access blocked and SSE-C blocked. Otherwise, new
             buckets accept ACLs and SSE-C and have no public access block. In both cases, a new

@@ -12,6 +12,8 @@ from collections import deque
 from sys import getrefcount
 from typing import Final
 
+from rucket.model.raw_buffers import uninitialized
+
 READ_BUFFER_SIZE_BYTES: Final = 1280 * 1024
 READ_BUFFER_COUNT_MAX: Final = 8
 
@@ -47,7 +49,7 @@ class ReadBuffers:
         The caller has exclusive use of the buffer for as long as anything references it.
         """
         if not _SIZE_BYTES_MIN <= size_bytes <= self._size_bytes:
-            return bytearray(size_bytes)
+            return uninitialized(size_bytes)
         for _ in range(len(self._buffers)):
             try:
                 # No other thread can see the buffer until it is put back, and by then the view
@@ -61,7 +63,7 @@ class ReadBuffers:
                 return view
             self._buffers.appendleft(buffer)
         if len(self._buffers) >= self._count_max:
-            return bytearray(size_bytes)
+            return uninitialized(size_bytes)
         buffer = bytearray(self._size_bytes)
         view = memoryview(buffer)[:size_bytes]
         self._buffers.append(buffer)

@@ -15,6 +15,7 @@ import struct
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.raw_buffers import uninitialized
 from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
 
 if TYPE_CHECKING:
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 FRAME_HEADER: Final = struct.Struct(">BII")
 PAYLOAD_SIZE_BYTES_MAX: Final = 256 * 1024
 MESSAGE_SIZE_BYTES_MAX: Final = BATCH_SIZE_BYTES_MAX + 4096
+
+_TAIL_BYTES_MAX: Final = 4096
+"""A remainder of up to this size is sent with the preceding frame, which saves a system call."""
 
 
 @enum.unique
@@ -80,6 +84,8 @@ class FrameWriter:
         """
         buffers: list[bytes | memoryview] = []
         until_bytes = self.queued_bytes - PAYLOAD_SIZE_BYTES_MAX
+        if until_bytes <= _TAIL_BYTES_MAX:
+            until_bytes = 0
         while self._lanes and self.queued_bytes > until_bytes:
             lane = next(iter(self._lanes))
             messages = self._lanes.pop(lane)
@@ -112,7 +118,7 @@ class FrameReader:
     def __init__(self) -> None:
         self._header = bytearray()
         self._messages: dict[int, bytearray] = {}
-        self._sizes_bytes = [0] * _LANE_COUNT
+        self._filled_bytes = [0] * _LANE_COUNT
         self._lane = 0
         self._payload_remaining_bytes = 0
 
@@ -133,11 +139,13 @@ class FrameReader:
                     self._header.clear()
                 continue
             lane, part = self._lane, data[: self._payload_remaining_bytes]
-            message = self._messages[lane]
-            message += part
-            data = data[len(part) :]
-            self._payload_remaining_bytes -= len(part)
-            if len(message) == self._sizes_bytes[lane]:
+            message, start = self._messages[lane], self._filled_bytes[lane]
+            size_bytes = len(part)
+            self._filled_bytes[lane] = end = start + size_bytes
+            memoryview(message)[start:end] = part
+            data = data[size_bytes:]
+            self._payload_remaining_bytes -= size_bytes
+            if end == len(message):
                 complete.append(self._messages.pop(lane))
         return complete
 
@@ -147,17 +155,17 @@ class FrameReader:
                 f"a frame header has an invalid message size ({message_bytes} bytes) or channel "
                 f"number ({lane})"
             )
-        message = self._messages.setdefault(lane, bytearray())
-        if message and message_bytes != self._sizes_bytes[lane]:
+        if lane not in self._messages:
+            self._messages[lane], self._filled_bytes[lane] = uninitialized(message_bytes), 0
+        elif message_bytes != len(self._messages[lane]):
             raise MalformedMessageError(
                 "the frames of a message specify different total sizes "
-                f"({self._sizes_bytes[lane]} and {message_bytes} bytes)"
+                f"({len(self._messages[lane])} and {message_bytes} bytes)"
             )
-        remaining_bytes = message_bytes - len(message)
+        remaining_bytes = message_bytes - self._filled_bytes[lane]
         if not 0 < payload_bytes <= min(remaining_bytes, PAYLOAD_SIZE_BYTES_MAX):
             raise MalformedMessageError(
                 f"a frame has an invalid payload size of {payload_bytes} bytes (the rest of the "
                 f"message is {remaining_bytes} bytes long)"
             )
-        self._sizes_bytes[lane] = message_bytes
         self._lane, self._payload_remaining_bytes = lane, payload_bytes

@@ -135,6 +135,10 @@ class ReplicaUpload(Protocol):
         """
         ...
 
+    def write_parts(self, parts: Sequence[Buffer]) -> None:
+        """Like `write`, for a chunk in several buffers, which must not be modified afterwards."""
+        self.write(b"".join(parts))
+
     def finish(self) -> None:
         """Marks the end of the blob. Does not block."""
         ...

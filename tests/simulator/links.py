@@ -181,7 +181,7 @@ class InlineLink(LinkWorld):
         results = []
         upload = self.link.send(blob_id, size_bytes, results.append, never_skip, "")
         for chunk in chunks:
-            upload.write(chunk)
+            upload.write_parts(chunk)
             self._transfer()
         upload.finish()
         return self._only(results)

@@ -115,12 +115,13 @@ class FragmentWriters(BlobWriter):
     def write(self, data: Buffer) -> None:
         view, stripe_size_bytes = memoryview(data), self._coder.stripe_size_bytes
         while len(view) >= (missing_bytes := stripe_size_bytes - len(self._buffer)):
-            stripe = b"".join((self._buffer, view[:missing_bytes]))
+            if self._buffer:
+                self._buffer += view[:missing_bytes]
+            self._write_stripe(self._buffer or view[:missing_bytes])
             self._buffer, view = bytearray(), view[missing_bytes:]
-            self._write_stripe(stripe)
         self._buffer += view
 
-    def _write_stripe(self, stripe: bytes) -> None:
+    def _write_stripe(self, stripe: Buffer) -> None:
         pieces = self._coder.encode(stripe)
         for unsent, piece in zip(self._unsent, pieces, strict=True):
             unsent.append(piece)
@@ -158,7 +159,7 @@ class FragmentWriters(BlobWriter):
                 pieces.append(newest[:-rest_bytes])
                 self._unsent[number].append(newest[-rest_bytes:])
             if number in self._uploads:
-                self._uploads[number].write(b"".join(pieces))
+                self._uploads[number].write_parts(pieces)
             elif number == self._local_number:
                 local_run = b"".join(pieces)
         if self._local_writer is not None:
@@ -167,7 +168,7 @@ class FragmentWriters(BlobWriter):
     @override
     def finish(self) -> BlobId:
         if self._buffer:
-            self._write_stripe(bytes(self._buffer))
+            self._write_stripe(self._buffer)
             self._buffer.clear()
         if self._unsent_bytes:
             self._send(self._unsent_bytes)

@@ -41,7 +41,7 @@ from rucket.ports.blob_streams import StoredBytes
 from rucket.ports.replicas import BlobHead, ReplicaUpload
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
     from rucket.model.link_messages import Reply
     from rucket.model.names import BlobId
@@ -208,7 +208,7 @@ class PeerLink:
                 on_response()
 
         number = next(self._numbers)
-        call = Call(number, Lane.CONTROL, encode_header(Ping(number)), b"", on_done, may_retry=True)
+        call = Call(number, Lane.CONTROL, encode_header(Ping(number)), (), on_done, may_retry=True)
         self._dialer.post(partial(self._start, call))
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int, trace: str) -> Future[BlobHead]:
@@ -258,7 +258,7 @@ class PeerLink:
 
         self._reads[request.call] = on_done
         header = encode_header(request)
-        call = Call(request.call, Lane.CONTROL, header, b"", on_reply, may_retry=True)
+        call = Call(request.call, Lane.CONTROL, header, (), on_reply, may_retry=True)
         self._queued_reads[lane].append((call, cost_bytes))
         self._start_reads(lane)
 
@@ -313,7 +313,7 @@ class PeerLink:
             on_done(reply is not None and reply.status is Status.OK)
 
         header = encode_header(StoreBatch(number, trace))
-        call = Call(number, Lane.SMALL, header, batch, on_reply, may_retry=True)
+        call = Call(number, Lane.SMALL, header, (batch,), on_reply, may_retry=True)
         self._dialer.post(partial(self._start, call))
 
     def send(
@@ -449,16 +449,24 @@ class _Upload(ReplicaUpload):
 
     @override
     def write(self, chunk: bytes) -> None:
-        windows, view = self._windows, memoryview(chunk)
+        view = memoryview(chunk)
         for start in range(0, len(view), CHUNK_SIZE_BYTES_MAX):
-            part = view[start : start + CHUNK_SIZE_BYTES_MAX]
+            self.write_parts((view[start : start + CHUNK_SIZE_BYTES_MAX],))
+
+    @override
+    def write_parts(self, parts: Sequence[Buffer]) -> None:
+        windows, size_bytes = self._windows, sum(map(len, parts))
+        if size_bytes > CHUNK_SIZE_BYTES_MAX:
+            self.write(b"".join(parts))
+            return
+        for part in parts:
             self._crc = crc32c(part, self._crc)
-            with windows.changed:
-                has_space = windows.wait_for_space(self._lane, self._may_skip, self)
-                call = self._new_call(part, None) if has_space else None
-            if call is None:
-                self._end(is_stored=False)
-                return
+        with windows.changed:
+            has_space = windows.wait_for_space(self._lane, self._may_skip, self)
+            call = self._new_call(parts, size_bytes, None) if has_space else None
+        if call is None:
+            self._end(is_stored=False)
+        else:
             self._ports.dialer.post(partial(self._start, call))
 
     @override
@@ -467,7 +475,7 @@ class _Upload(ReplicaUpload):
             if self.is_done or self._is_finished:
                 return
             self._is_finished = True
-            call = self._new_call(b"", self._crc)
+            call = self._new_call((), 0, self._crc)
         self._ports.dialer.post(partial(self._start, call))
 
     @override
@@ -475,14 +483,14 @@ class _Upload(ReplicaUpload):
         if not self._is_finished:
             self._end(is_stored=False)
 
-    def _new_call(self, data: Buffer, crc: int | None) -> Call:
+    def _new_call(self, data: Sequence[Buffer], size_bytes: int, crc: int | None) -> Call:
         """Creates the request for a chunk. The caller must hold the flow control lock."""
         windows, lane = self._windows, self._lane
-        number, cost_bytes = next(self._ports.numbers), len(data) + CALL_COST_BYTES
+        number, cost_bytes = next(self._ports.numbers), size_bytes + CALL_COST_BYTES
         self._number = self._number or number
         # Deferring a whole blob lets the peer write and sync it in a single step. Deferred chunks
         # wait for their writers, so they must never fill the window that other writers wait for.
-        is_whole_blob = crc is None and len(data) == self._size_bytes
+        is_whole_blob = crc is None and size_bytes == self._size_bytes
         is_deferred = is_whole_blob and windows.used_bytes[lane] < WINDOW_BYTES // 2
         windows.add(lane, number, cost_bytes, is_timed=not is_deferred)
         self.unacknowledged_bytes += cost_bytes

@@ -24,7 +24,7 @@ from rucket.model.replica_messages import MalformedMessageError
 from rucket.ports.duplex import DuplexHandler
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from rucket.model.link_messages import ClientMessage, ServerMessage
     from rucket.ports.clock import Clock
@@ -61,7 +61,7 @@ class Call:
     number: int
     lane: Lane
     header: bytes
-    body: Buffer
+    body: Sequence[Buffer]
     on_done: Callable[[Reply | None, memoryview], None]
     may_retry: bool = False
     sent_s: float = 0.0
@@ -115,7 +115,7 @@ class LinkSession(DuplexHandler):
         if not self._calls:
             self._received_s = call.sent_s
         self._calls[call.number] = call
-        self._writer.add(call.lane, (call.header, call.body))
+        self._writer.add(call.lane, (call.header, *call.body))
         self.writable()
 
     def notify(self, lane: Lane, message: ClientMessage) -> None:

@@ -12,6 +12,8 @@ from typing import Final, Protocol
 import httptools
 from typing_extensions import override
 
+from rucket.model.raw_buffers import uninitialized
+
 SMALL_BUFFER_BYTES: Final = 64 * 1024
 LARGE_BUFFER_BYTES: Final = 1024 * 1024
 FRAMING_BYTES_MAX: Final = 4 * 1024
@@ -159,7 +161,7 @@ class SizedBody(IncomingBody):
         if not self._budget.acquire(size_bytes):
             return
         self._is_large = True
-        grown = bytearray(size_bytes)
+        grown = uninitialized(size_bytes)
         grown[: self._filled_bytes] = self._buffer
         self._buffer = grown
 

@@ -364,12 +364,16 @@ class _Upload:
         self._ways = ways
         self._take = take
         self._ended = ended
-        self._pieces: list[bytes] = []
+        self._pieces: list[Sequence[bytes]] = []
         self._is_over = False
 
     def write(self, chunk: bytes) -> None:
         """See `ReplicaUpload.write`."""
-        self._pieces.append(bytes(chunk))
+        self.write_parts([chunk])
+
+    def write_parts(self, parts: Sequence[bytes]) -> None:
+        """See `ReplicaUpload.write_parts`."""
+        self._pieces.append(parts)
 
     def finish(self) -> None:
         """See `ReplicaUpload.finish`."""

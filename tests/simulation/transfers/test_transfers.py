@@ -214,7 +214,7 @@ def test_fragments_are_written_in_equal_runs_and_keep_their_format(world):
 
     stored = {node.blobs[whole.blob_id] for node in world.nodes.values()}
     assert stored == set(map(b"".join, zip(*stripes, strict=True)))
-    assert set(map(len, world.members.peers[0].chunks[:-1])) == {STRIPE_BYTES}
+    assert {sum(map(len, parts)) for parts in world.members.peers[0].chunks[:-1]} == {STRIPE_BYTES}
 
 
 def test_stalled_readers_leave_memory_for_uploads_and_do_not_block_other_reads(world):

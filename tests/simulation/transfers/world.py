@@ -86,7 +86,8 @@ class Node(Store):
         link, chunks = InlineLink(self.name, self, self.is_fault_due), []
         self.chunks = chunks
         return SimpleNamespace(
-            write=chunks.append, finish=lambda: on_done(link.upload(blob_id, size_bytes, chunks))
+            write_parts=chunks.append,
+            finish=lambda: on_done(link.upload(blob_id, size_bytes, chunks)),
         )
 
     def start_read(self, *arguments):

@@ -6,8 +6,6 @@ import hashlib
 import html
 import json
 import re
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl
 
 import httpx
@@ -17,24 +15,27 @@ import pytest
 from rucket.runtime.system import SystemClock
 from tests.console.client import ConsoleClient, text_of
 from tests.console.servers import client_of, console_url, running_server
+from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.service.sessions.store import FakeKeySource, private_key
 
 CALLBACK = "/sign-in/oidc/callback"
 
 
-class _Issuer(BaseHTTPRequestHandler):
+class _Issuer(StubHandler):
     """The test chooses the claims of the ID token by passing them as the authorization code."""
 
     def do_GET(self):
         url = f"http://{self.headers['host']}"
         names = ("authorization_endpoint", "token_endpoint", "jwks_uri")
         if self.path == "/jwks_uri":
-            self._send(json.loads(asyncio.run(FakeKeySource(["first"]).fetch_key_set())))
+            self.respond_json(
+                200, json.loads(asyncio.run(FakeKeySource(["first"]).fetch_key_set()))
+            )
         else:
-            self._send({"issuer": url, **{name: f"{url}/{name}" for name in names}})
+            self.respond_json(200, {"issuer": url, **{name: f"{url}/{name}" for name in names}})
 
     def do_POST(self):
-        form = dict(parse_qsl(self.rfile.read(int(self.headers["content-length"])).decode()))
+        form = dict(parse_qsl(self.read_body().decode()))
         claims = json.loads(form["code"])
         challenge = base64.urlsafe_b64encode(
             hashlib.sha256(form["code_verifier"].encode()).digest()
@@ -43,29 +44,18 @@ class _Issuer(BaseHTTPRequestHandler):
             self.headers["authorization"] == f"Basic {base64.b64encode(b'console:s%26').decode()}"
         )
         if not is_client or claims.pop("challenge") != challenge.decode().rstrip("="):
-            self._send({"error": "invalid_grant"})
+            self.respond_json(200, {"error": "invalid_grant"})
             return
         key = private_key(claims.pop("key", "first"))
-        self._send({"id_token": jwt.encode(claims, key, "ES256", {"kid": "first"})})
-
-    def _send(self, document):
-        body = json.dumps(document).encode()
-        self.send_response(200)
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
+        self.respond_json(200, {"id_token": jwt.encode(claims, key, "ES256", {"kid": "first"})})
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     directory = tmp_path_factory.mktemp("sign-on")
     (directory / "secret").write_text("s&\n")
-    with ThreadingHTTPServer(("127.0.0.1", 0), _Issuer) as issuer:
-        threading.Thread(target=issuer.serve_forever, args=(0.05,), daemon=True).start()
-        url = f"http://127.0.0.1:{issuer.server_port}"
+    with StubServer(_Issuer) as issuer:
+        url = issuer.url
         trusted = {"url": url, "audiences": ["console", "cli"], "policies_claim": "policy"}
         oidc = {"issuer": url, "client_id": "console", "label": "Okta"}
         config = {
@@ -74,7 +64,6 @@ def server(tmp_path_factory):
         }
         with running_server(directory, config) as running:
             yield running
-        issuer.shutdown()
 
 
 @pytest.fixture

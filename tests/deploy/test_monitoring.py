@@ -5,9 +5,7 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -21,6 +19,7 @@ from tests.deploy import queries
 from tests.deploy.project import LOOPBACK, Project, Topology, region, region_of_three, s3_client
 from tests.deploy.queries import Alert, PanelQuery, Prometheus, Selector
 from tests.support.server import free_ports
+from tests.support.stub_server import StubHandler, StubServer
 
 WAIT_S_MAX: Final = 240.0
 NODES: Final = {("eu", "eu-1"), ("eu", "eu-2"), ("eu", "eu-3"), ("us", "us-1")}
@@ -252,21 +251,14 @@ def _nodes(found: list[dict[str, str]]) -> set[tuple[str, str]]:
     return {(labels["region"], labels["node"]) for labels in found}
 
 
-class _Receiver(BaseHTTPRequestHandler):
+class _Receiver(StubHandler):
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["Content-Length"]))
-        self.send_response_only(HTTPStatus.NO_CONTENT)
-        self.end_headers()
+        self.read_body()
+        self.respond(HTTPStatus.NO_CONTENT)
 
 
 @contextmanager
 def _webhook() -> Iterator[str]:
     """The URL of one that takes all events."""
-    with ThreadingHTTPServer((LOOPBACK, 0), _Receiver) as server:
-        thread = Thread(target=server.serve_forever)
-        thread.start()
-        try:
-            yield f"http://{LOOPBACK}:{server.server_port}"
-        finally:
-            server.shutdown()
-            thread.join()
+    with StubServer(_Receiver) as server:
+        yield server.url

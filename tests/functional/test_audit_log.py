@@ -6,41 +6,33 @@ import hashlib
 import hmac
 import json
 import socket
-import threading
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from rucket.state.delivery.audit_outbox import AUDIT_VERSION
 from tests.support.clients import client_of
 from tests.support.cluster import NAMES, Cluster
 from tests.support.polling import WAIT_S_MAX, wait_until
 from tests.support.server import RucketProcess
+from tests.support.stub_server import StubHandler, StubServer
 
 SECRET = "signing-secret"
 
 
-class _Receiver(ThreadingHTTPServer):
-    daemon_threads = True
-
+class _Receiver(StubServer):
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), _Handler)
+        super().__init__(_Handler)
         self.is_down = True
         self.lines = []
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     def do_POST(self):
-        body = self.rfile.read(int(self.headers["content-length"]))
+        body = self.read_body()
         signature = "sha256=" + hmac.new(SECRET.encode(), body, hashlib.sha256).hexdigest()
         is_accepted = not self.server.is_down and self.headers["x-rucket-signature"] == signature
         if is_accepted:
             self.server.lines += body.splitlines(keepends=True)
-        self.send_response(200 if is_accepted else 503)
-        self.send_header("content-length", "0")
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
+        self.respond(200 if is_accepted else 503)
 
 
 def _buckets(lines, record_type):
@@ -51,9 +43,7 @@ def _buckets(lines, record_type):
 def test_no_change_is_lost_when_the_leader_is_killed_during_a_webhook_outage(tmp_path):
     with ExitStack() as stack:
         receiver = stack.enter_context(_Receiver())
-        threading.Thread(target=receiver.serve_forever, args=(0.05,), daemon=True).start()
-        stack.callback(receiver.shutdown)
-        cluster, url = Cluster(tmp_path), f"http://127.0.0.1:{receiver.server_port}/"
+        cluster, url = Cluster(tmp_path), f"{receiver.url}/"
         files = [tmp_path / f"{name}.jsonl" for name in NAMES]
         for server, file in zip(cluster.servers.values(), files, strict=True):
             server.config["audit"] = {"file": str(file), "url": url, "secret": SECRET}

@@ -5,10 +5,8 @@ from __future__ import annotations
 import json
 import os
 import signal
-import threading
 import time
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_plus
 
@@ -17,6 +15,7 @@ import pytest
 from tests.crash.workload import connect
 from tests.support.cluster import NAMES, Cluster
 from tests.support.server import ALICE, QUICK_CHECKPOINTS, ROOT, RucketProcess
+from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -29,7 +28,7 @@ _PAUSE_S = 0.02
 _BEGUN = "events: starting from the current end of the write-ahead log"
 
 
-class _Receiver(ThreadingHTTPServer):
+class _Receiver(StubServer):
     """Takes what is posted, unless it is told to be away.
 
     Attributes:
@@ -37,10 +36,8 @@ class _Receiver(ThreadingHTTPServer):
         is_unreachable: whether it answers with an error.
     """
 
-    daemon_threads = True
-
     def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
+        super().__init__(_Handler)
         self.told: list[tuple[str, str, str]] = []
         self.is_unreachable = False
         self.refused_count = 0
@@ -62,36 +59,26 @@ class _Receiver(ThreadingHTTPServer):
         return list(dict.fromkeys(seen))
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self) -> None:
         assert isinstance(self.server, _Receiver)
-        body = self.rfile.read(int(self.headers["content-length"]))
-        self.send_response(self.server.take(body))
-        self.send_header("content-length", "0")
-        self.end_headers()
-
-    def log_message(self, format: str, *arguments: object) -> None:  # noqa: A002
-        """Says nothing."""
+        body = self.read_body()
+        self.respond(self.server.take(body))
 
 
 @pytest.fixture
 def receiver() -> Iterator[_Receiver]:
-    receiver = _Receiver()
-    thread = threading.Thread(target=receiver.serve_forever, args=(0.01,))
-    thread.start()
-    yield receiver
-    receiver.shutdown()
-    thread.join()
-    receiver.server_close()
+    with _Receiver() as receiver:
+        yield receiver
 
 
 def _config(receiver: _Receiver, backlog_bytes_max: int = 1024**3) -> dict[str, Toml]:
     return {
         "events": {
             "sink": "webhook",
-            "url": f"http://127.0.0.1:{receiver.server_port}/",
+            "url": f"{receiver.url}/",
             "poll_interval_ms": 20,
             "backlog_bytes_max": backlog_bytes_max,
         },

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 from tests.support.clients import client_of
 from tests.support.cluster import NAMES, Cluster
-from tests.support.notification_receiver import Writer, metric, notify, running_receiver
+from tests.support.notification_receiver import Receiver, Writer, metric, notify
 from tests.support.polling import WAIT_S_MAX, wait_until
 from tests.support.regions import NAMES as REGIONS
 from tests.support.regions import Regions
@@ -22,7 +22,7 @@ def _targets(**receivers):
 def test_events_survive_an_outage_and_a_crash_and_delay_no_other_target(tmp_path):
     writer, token = Writer(), tmp_path / "token"
     token.write_text("hunter2\n")
-    with running_receiver() as up, running_receiver() as down:
+    with Receiver() as up, Receiver() as down:
         down.is_down = True
         targets = _targets(up=up, down=down)
         targets["webhook"][1]["auth_token_file"] = str(token)
@@ -67,7 +67,7 @@ def test_unresponsive_webhooks_do_not_prevent_a_clean_shutdown(tmp_path):
 
 def test_a_new_leader_delivers_what_the_killed_leader_did_not(tmp_path):
     writer, cluster = Writer(), Cluster(tmp_path)
-    with running_receiver() as hook, ExitStack() as stack:
+    with Receiver() as hook, ExitStack() as stack:
         for server in cluster.servers.values():
             server.config["notifications"] = _targets(hook=hook)
         cluster.start(stack)
@@ -98,7 +98,7 @@ def test_each_change_is_reported_by_the_region_that_committed_it(tmp_path):
     def keys_at(receiver):
         return list(dict.fromkeys(each["s3"]["object"]["key"] for each in list(receiver.records)))
 
-    with running_receiver() as in_eu, running_receiver() as in_us, ExitStack() as stack:
+    with Receiver() as in_eu, Receiver() as in_us, ExitStack() as stack:
         settings = [{"notifications": _targets(hook=each)} for each in (in_eu, in_us)]
         regions = Regions(tmp_path, dict(zip(REGIONS, settings, strict=True)))
         eu, us = regions.start(stack)

@@ -2,9 +2,7 @@
 
 import json
 import tempfile
-import threading
 from contextlib import closing
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -15,6 +13,7 @@ from rucket_platform.resources import product_version
 from tests.deploy.project import REPOSITORY, create_bucket, s3_client
 from tests.hosts.deployment import machines_or_skip
 from tests.support.server import free_ports
+from tests.support.stub_server import StubHandler, StubServer
 from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.timeout(900)  # the first test also installs the wheel
@@ -116,25 +115,18 @@ def test_plain_pulumi_deploys_a_typed_program_without_an_activated_environment(t
 def test_an_access_token_reaches_the_backend(terminal):
     authorizations = []
 
-    class Cloud(BaseHTTPRequestHandler):
+    class Cloud(StubHandler):
         def do_GET(self):
             authorizations.append(self.headers["Authorization"])
             self.send_error(401)
 
-        def log_message(self, *_):
-            pass
-
     terminal.type(". .venv/bin/activate; rucketctl init; export PULUMI_ACCESS_TOKEN=pul-example")
-    with HTTPServer(("127.0.0.1", 0), Cloud) as cloud:
-        threading.Thread(target=cloud.serve_forever, daemon=True).start()
-        try:
-            for variable in ("RUCKET_BACKEND_URL", "PULUMI_BACKEND_URL"):
-                authorizations.clear()
-                url = f"http://127.0.0.1:{cloud.server_port}"
-                terminal.type(f"{variable}={url} rucketctl status", expect=1)
-                assert "token pul-example" in authorizations
-        finally:
-            cloud.shutdown()
+    with StubServer(Cloud) as cloud:
+        for variable in ("RUCKET_BACKEND_URL", "PULUMI_BACKEND_URL"):
+            authorizations.clear()
+            url = cloud.url
+            terminal.type(f"{variable}={url} rucketctl status", expect=1)
+            assert "token pul-example" in authorizations
 
 
 @pytest.mark.slow

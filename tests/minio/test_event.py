@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.notification_receiver import running_receiver
+from tests.support.notification_receiver import Receiver
 from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess
 
@@ -11,7 +11,7 @@ ARN = "arn:minio:sqs::PRIMARY:webhook"
 
 def test_rules_are_added_listed_and_removed(mc, tmp_path):
     (tmp_path / "a.jpg").write_text("x")
-    with running_receiver() as hook:
+    with Receiver() as hook:
         config = {"notifications": {"webhook": [{"name": "PRIMARY", "url": hook.url}]}}
         with RucketProcess(tmp_path / "server", config) as server:
             mc.alias("r", server.endpoint, ROOT.access_key, ROOT.secret_key)

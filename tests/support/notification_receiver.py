@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import json
 import re
-import threading
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from tests.support.stub_server import StubHandler, StubServer
 
 
-class Receiver(ThreadingHTTPServer):
+class Receiver(StubServer):
     """Collects messages, or responds with 503 while `is_down`."""
 
-    daemon_threads = True
-
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), _Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}/"
+        super().__init__(_Handler)
+        self.url += "/"
         self.records = []
         self.authorizations = set()
         self.is_down = False
@@ -25,33 +22,16 @@ class Receiver(ThreadingHTTPServer):
         """Ignores the broken connections of killed servers."""
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self):
-        body = self.rfile.read(int(self.headers["content-length"]))
+        body = self.read_body()
         is_down = self.server.is_down
         if not is_down:
             self.server.authorizations.add(self.headers["authorization"])
             self.server.records += json.loads(body)["Records"]
-        self.send_response(503 if is_down else 200)
-        self.send_header("content-length", "0")
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
-@contextmanager
-def running_receiver():
-    with Receiver() as receiver:
-        thread = threading.Thread(target=receiver.serve_forever, args=(0.05,))
-        thread.start()
-        try:
-            yield receiver
-        finally:
-            receiver.shutdown()
-            thread.join()
+        self.respond(503 if is_down else 200)
 
 
 class Writer:

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import json
-import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.runtime.system import SystemClock
+from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from types import TracebackType
 
 WAIT_S_MAX = 30.0
 
@@ -31,7 +29,7 @@ class Span(NamedTuple):
     maker: dict[str, str | int]
 
 
-class TraceCollector(ThreadingHTTPServer):
+class TraceCollector(StubServer):
     """To be used by `with`.
 
     Attributes:
@@ -41,35 +39,13 @@ class TraceCollector(ThreadingHTTPServer):
         answer: the document that it answers with.
     """
 
-    daemon_threads = True
-    allow_reuse_address = True
-
     def __init__(self, port: int = 0) -> None:
-        super().__init__(("127.0.0.1", port), _Handler)
+        super().__init__(_Handler, port=port)
         self.spans: list[Span] = []
         self.headers: list[dict[str, str]] = []
         self.status = 200
         self.answer = b"{}"
         self.request_count = 0
-
-    @property
-    def url(self) -> str:
-        return f"http://127.0.0.1:{self.server_port}"
-
-    def __enter__(self) -> Self:
-        self._thread = threading.Thread(target=self.serve_forever, args=(0.01,))
-        self._thread.start()
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self.shutdown()
-        self._thread.join()
-        self.server_close()
 
     def of_trace(self, trace_id: str) -> list[Span]:
         return [span for span in self.spans if span.trace_id == trace_id]
@@ -116,22 +92,16 @@ def _attributes(pairs: list[dict[str, Any]]) -> dict[str, str | int]:
     }
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self) -> None:
         collector = self.server
         assert isinstance(collector, TraceCollector)
-        body = self.rfile.read(int(self.headers["content-length"]))
+        body = self.read_body()
         collector.request_count += 1
         if collector.status == 200:
             collector.headers.append({name.lower(): text for name, text in self.headers.items()})
             assert self.path == "/v1/traces"
             collector.take(body)
-        self.send_response(collector.status)
-        self.send_header("content-length", str(len(collector.answer)))
-        self.end_headers()
-        self.wfile.write(collector.answer)
-
-    def log_message(self, format: str, *arguments: object) -> None:  # noqa: A002
-        """Says nothing."""
+        self.respond(collector.status, collector.answer)

@@ -1,15 +1,14 @@
 """A proxy on loopback that serves its tunnels itself, so it never connects to anything."""
 
 import socket
-import ssl
-import threading
 from contextlib import contextmanager, suppress
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from tests.support.stub_server import StubHandler, StubServer, server_tls
 
 _TLS_HANDSHAKE = b"\x16"
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     def do_CONNECT(self):
         self.server.tunnels.append((self.path, self.headers))
         with suppress(OSError):
@@ -24,28 +23,14 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.server.requests.append(self.headers)
-        self.send_response(200)
-        self.send_header("content-length", str(len(self.server.body)))
-        self.end_headers()
-        self.wfile.write(self.server.body)
-
-    def log_message(self, *_):
-        pass
+        self.respond(200, self.server.body)
 
 
 @contextmanager
 def tunnel_proxy(certificate_directory):
     """Runs the proxy. TLS inside a tunnel uses `cert.pem` and `key.pem` from the directory."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), _Handler) as server:
-        server.url = f"http://127.0.0.1:{server.server_port}"
+    with StubServer(_Handler) as server:
         server.tunnels, server.requests = [], []
         server.response, server.body = b"HTTP/1.1 200 Connection established\r\n\r\n", b"body"
-        server.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        server.tls.load_cert_chain(
-            certificate_directory / "cert.pem", certificate_directory / "key.pem"
-        )
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        try:
-            yield server
-        finally:
-            server.shutdown()
+        server.tls = server_tls(certificate_directory)
+        yield server

@@ -10,15 +10,15 @@ import base64
 import hashlib
 import json
 import secrets
-import ssl
 import threading
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from tests.support.stub_server import StubHandler, StubServer, server_tls
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -110,11 +110,11 @@ def vault_server(*keys: str, certificate: Path | None = None) -> Iterator[VaultS
     state = VaultServer({name: [secrets.token_bytes(32)] for name in keys})
     state.delay.set()
 
-    class Handler(BaseHTTPRequestHandler):
+    class Handler(StubHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self) -> None:
-            body = json.loads(self.rfile.read(int(self.headers["content-length"])))
+            body = json.loads(self.read_body())
             state.arrived.release()
             state.delay.wait(30)
             answer: dict[str, Any]
@@ -123,30 +123,11 @@ def vault_server(*keys: str, certificate: Path | None = None) -> Iterator[VaultS
                 status, answer = 200, {"data": data}
             except _RefusedError as refused:
                 status, answer = refused.status, {"errors": list(refused.errors)}
-            content = json.dumps(answer).encode()
-            self.send_response(status)
-            self.send_header("content-type", "application/json")
-            self.send_header("content-length", str(len(content)))
-            self.end_headers()
-            self.wfile.write(content)
+            self.respond_json(status, answer)
 
-        def log_message(self, *_: object) -> None:
-            pass
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.daemon_threads = True
-        scheme = "http"
-        if certificate is not None:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(certificate / "cert.pem", certificate / "key.pem")
-            server.socket = context.wrap_socket(server.socket, server_side=True)
-            scheme = "https"
-        state.url = f"{scheme}://127.0.0.1:{server.server_port}"
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
+    with StubServer(Handler, tls=server_tls(certificate)) as server:
+        state.url = server.url
         try:
             yield state
         finally:
             state.delay.set()
-            server.shutdown()
-            thread.join()

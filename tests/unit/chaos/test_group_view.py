@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import socket
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import pytest
@@ -13,12 +10,13 @@ import pytest
 from chaos.group import Group, Links
 from chaos.stage import Stage
 from rucket_platform.targets.target import Account, Target
+from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-class Member(BaseHTTPRequestHandler):
+class Member(StubHandler):
     """Knows that node-2 leads, and what node-1 lacks."""
 
     node: ClassVar[dict[str, Any]] = {}
@@ -29,22 +27,16 @@ class Member(BaseHTTPRequestHandler):
             "/_cluster/status": {"members": members},
             "/_cluster/nodes": {"nodes": [self.node]},
         }
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(json.dumps(known[self.path]).encode())
-
-    def log_message(self, *_: object) -> None:
-        """Keep quiet."""
+        self.respond_json(200, known[self.path])
 
 
 @pytest.fixture
 def group() -> Iterator[Group]:
     """Two members that answer, and one between them that takes connections and stands still."""
     with (
-        ThreadingHTTPServer(("127.0.0.1", 0), Member) as server,
+        StubServer(Member) as server,
         socket.create_server(("127.0.0.1", 0)) as still,
     ):
-        Thread(target=server.serve_forever).start()
         ports = [server.server_port, still.getsockname()[1], server.server_port]
         account = Account("root", "key", "secret", "id")
         yield Group(
@@ -54,7 +46,6 @@ def group() -> Iterator[Group]:
             ],
             Links({}),
         )
-        server.shutdown()
 
 
 def test_who_leads_is_known_though_one_stands_still(group: Group) -> None:

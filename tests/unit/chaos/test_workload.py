@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import socket
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING
 
 import pytest
@@ -14,6 +12,7 @@ from chaos.scenario import Load
 from chaos.workload import Clients
 from rucket_platform.clients.connection import Connection
 from rucket_platform.histories.history import Kind, OperationOutcome
+from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,36 +40,25 @@ def test_a_client_that_ends_by_itself_keeps_a_scenario_from_being_judged(silent:
         clients.check()
 
 
-class Listing(BaseHTTPRequestHandler):
+class Listing(StubHandler):
     """A node that answers every listing: there is nothing."""
 
     def do_GET(self) -> None:
         body = b"<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        """Keep quiet."""
+        self.respond(200, body)
 
 
 def test_a_client_whose_node_is_gone_goes_to_another(silent: str) -> None:
     """And leaves the first one alone for a while; each request is still sent once."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Listing)
-    serving = threading.Thread(target=server.serve_forever)
-    serving.start()
-    connection = Connection(silent, "us-east-1", "key", "secret")
-    endpoints = [silent, f"http://127.0.0.1:{server.server_address[1]}"]
-    clients = Clients(connection, endpoints, "bucket", Load(1, 1, (1,)), seed=1)
-    try:
-        for _ in range(20):
-            clients._clients[0].list_all()
-    finally:
-        clients._clients[0].close()
-        server.shutdown()
-        serving.join()
-        server.server_close()
+    with StubServer(Listing) as server:
+        connection = Connection(silent, "us-east-1", "key", "secret")
+        endpoints = [silent, server.url]
+        clients = Clients(connection, endpoints, "bucket", Load(1, 1, (1,)), seed=1)
+        try:
+            for _ in range(20):
+                clients._clients[0].list_all()
+        finally:
+            clients._clients[0].close()
 
     failed = [attempt for attempt in clients.records.attempts if attempt.error]
     assert len(clients.records.attempts) == 20
@@ -78,30 +66,23 @@ def test_a_client_whose_node_is_gone_goes_to_another(silent: str) -> None:
     assert len(clients.records.listings) == 20 - len(failed) >= 18
 
 
-class Forgetful(BaseHTTPRequestHandler):
+class Forgetful(StubHandler):
     """A node that makes the object, but whose answer gets lost; then it is there already."""
 
     def do_PUT(self) -> None:
         """Fail the first time, and refuse after that."""
-        self.rfile.read(int(self.headers["Content-Length"]))
+        self.read_body()
         is_first = not getattr(self.server, "was_asked", False)
         self.server.was_asked = True  # type: ignore[attr-defined]
-        self.send_response(503 if is_first else 412)
         code = b"ServiceUnavailable" if is_first else b"PreconditionFailed"
         body = b"<Error><Code>" + code + b"</Code></Error>"
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        """Keep quiet."""
+        self.respond(503 if is_first else 412, body)
 
 
 def test_a_refusal_after_a_retry_leaves_open_whether_the_write_was_done() -> None:
     """The client's own first try may be what it is refused for; retries are counted."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), Forgetful) as server:
-        threading.Thread(target=server.serve_forever).start()
-        endpoint = f"http://127.0.0.1:{server.server_address[1]}"
+    with StubServer(Forgetful) as server:
+        endpoint = server.url
         connection = Connection(endpoint, "us-east-1", "key", "secret")
         load = Load(1, 1, (1,), has_retries=True)
         clients = Clients(connection, [endpoint], "bucket", load, seed=1)
@@ -109,7 +90,6 @@ def test_a_refusal_after_a_retry_leaves_open_whether_the_write_was_done() -> Non
             clients._clients[0]._write("k/00", Kind.CREATE)
         finally:
             clients._clients[0].close()
-            server.shutdown()
 
     (attempt,) = clients.records.attempts
     (operation,) = clients.records.history.operations

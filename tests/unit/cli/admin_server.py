@@ -2,12 +2,9 @@
 
 import hashlib
 import json
-import ssl
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +12,7 @@ from rucket.model.errors import S3Error
 from rucket.runtime.system import SystemClock
 from rucket.wire.sigv4 import authentication
 from rucket.wire.sigv4.canonical_request import SignedRequest
+from tests.support.stub_server import StubHandler, StubServer, server_tls
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +45,9 @@ def admin_server(secrets: dict[str, str], tls: Path | None = None) -> Iterator[A
     """
     state = AdminServer(secrets)
 
-    class Handler(BaseHTTPRequestHandler):
+    class Handler(StubHandler):
         def handle_any(self) -> None:
-            body = self.rfile.read(int(self.headers.get("content-length", 0)))
+            body = self.read_body()
             access_key_id = _signer(self, body, state.secrets)
             answer: object
             if access_key_id is None:
@@ -61,35 +59,16 @@ def admin_server(secrets: dict[str, str], tls: Path | None = None) -> Iterator[A
                 state.session_tokens.append(self.headers.get("x-amz-security-token", ""))
                 status, answer = state.status, state.answer
             content = b"" if answer is None else json.dumps(answer).encode()
-            self.send_response(status)
-            self.send_header("content-length", str(len(content)))
-            if state.location:
-                self.send_header("location", state.location)
-            self.end_headers()
-            self.wfile.write(content)
+            self.respond(status, content, {"location": state.location} if state.location else {})
 
-        do_GET = do_POST = do_PATCH = do_DELETE = handle_any  # noqa: N815 -- the library's names
+        do_GET = do_POST = do_PATCH = do_DELETE = handle_any
 
-        def log_message(self, *_: object) -> None:
-            pass
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        if tls is not None:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(tls / "cert.pem", tls / "key.pem")
-            server.socket = context.wrap_socket(server.socket, server_side=True)
-        scheme = "http" if tls is None else "https"
-        state.endpoint = f"{scheme}://127.0.0.1:{server.server_port}"
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
-        try:
-            yield state
-        finally:
-            server.shutdown()
-            thread.join()
+    with StubServer(Handler, tls=server_tls(tls)) as server:
+        state.endpoint = server.url
+        yield state
 
 
-def _signer(handler: BaseHTTPRequestHandler, body: bytes, secrets: dict[str, str]) -> str | None:
+def _signer(handler: StubHandler, body: bytes, secrets: dict[str, str]) -> str | None:
     """The access key id of a request that is signed as it should be, body included."""
     path, _, query = handler.path.partition("?")
     headers = {name.lower(): value for name, value in handler.headers.items()}

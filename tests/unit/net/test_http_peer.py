@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,48 +11,38 @@ from rucket.net import http_client
 from rucket.net.http_client import HttpClient
 from rucket.net.http_peer import PooledPeer
 from rucket.ports.http_peer import PeerLostError, PeerRequest, UnencodableRequestError
+from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.fakes import FakeClock
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-class _Server(ThreadingHTTPServer):
+class _Server(StubServer):
     """Answers a PUT with its body, but to ``/refused`` before it has read that."""
 
-    daemon_threads = True
-
     def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
+        super().__init__(_Handler)
         self.connections: set[object] = set()
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     protocol_version = "HTTP/1.1"
 
     def do_PUT(self) -> None:
         assert isinstance(self.server, _Server)
         self.server.connections.add(self.client_address)
         is_refused = self.path == "/refused"
-        body = b"" if is_refused else self.rfile.read(int(self.headers["content-length"]))
-        self.send_response(403 if is_refused else 200)
-        self.send_header("content-length", str(len(body)))
-        self.send_header("X-Path", self.path)
-        self.end_headers()
-        self.wfile.write(body)
+        body = b"" if is_refused else self.read_body()
+        self.respond(403 if is_refused else 200, body, {"X-Path": self.path})
         self.close_connection = is_refused
-
-    def log_message(self, format: str, *arguments: object) -> None:  # noqa: A002
-        """Says nothing."""
 
 
 @pytest.fixture
 def server() -> Iterator[_Server]:
     """One for each test."""
     with _Server() as running:
-        threading.Thread(target=running.serve_forever, daemon=True).start()
         yield running
-        running.shutdown()
 
 
 @pytest.fixture
@@ -65,7 +54,7 @@ def clock() -> FakeClock:
 @pytest.fixture
 def peer(server: _Server, clock: FakeClock) -> Iterator[PooledPeer]:
     """That server, as it is asked."""
-    found = PooledPeer(HttpClient(f"http://127.0.0.1:{server.server_port}", 10, clock=clock))
+    found = PooledPeer(HttpClient(server.url, 10, clock=clock))
     yield found
     found.close()
 
@@ -114,7 +103,7 @@ def test_a_call_that_is_over_breaks_no_other_one_off(server: _Server, peer: Pool
 
 def test_a_connection_is_closed_by_the_thread_that_uses_it(server: _Server) -> None:
     """Whichever breaks it off: another connection would have its descriptor at once."""
-    loan = HttpClient(f"http://127.0.0.1:{server.server_port}", 10).borrow()
+    loan = HttpClient(server.url, 10).borrow()
     with loan.use() as connection:
         ending = threading.Thread(target=loan.release)
         ending.start()
@@ -129,8 +118,7 @@ def test_a_connection_is_closed_by_the_thread_that_uses_it(server: _Server) -> N
 
 def test_who_is_gone_is_lost(server: _Server, peer: PooledPeer) -> None:
     """Whether they were there before or not."""
-    server.shutdown()
-    server.server_close()
+    server.stop()
 
     with pytest.raises(PeerLostError):
         peer.begin(_put("/", 0)).finish()

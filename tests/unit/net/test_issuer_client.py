@@ -2,11 +2,9 @@
 
 import asyncio
 import json
-import ssl
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -18,25 +16,21 @@ from rucket.config.settings import AuthSettings
 from rucket.model.errors import ConfigurationError
 from rucket.ports.issuers import IssuerError
 from tests.support.certificates import write_certificate
+from tests.support.stub_server import StubHandler, StubServer, server_tls
 
 DISCOVERY = "/.well-known/openid-configuration"
 KEYS = b'{"keys": []}'
 
 
-class Server(ThreadingHTTPServer):
+class Server(StubServer):
     def __init__(self, certificate: Path | None) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        if certificate is not None:
-            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            tls.load_cert_chain(certificate / "cert.pem", certificate / "key.pem")
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.url = f"http{'s' if certificate else ''}://127.0.0.1:{self.server_port}"
+        super().__init__(Handler, tls=server_tls(certificate))
         self.discovery = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
         self.requests: list[tuple[str, str | None]] = []
         self.stopped = threading.Event()
 
 
-class Handler(BaseHTTPRequestHandler):
+class Handler(StubHandler):
     server: Server
 
     def do_GET(self) -> None:
@@ -56,16 +50,11 @@ class Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b" ")
             self.wfile.write(bodies.get(self.path, KEYS))
 
-    def log_message(self, *_: Any) -> None:
-        pass
-
 
 @pytest.fixture
 def start() -> Iterator[Callable[..., Server]]:
     def start(certificate: Path | None = None) -> Server:
         server = stack.enter_context(Server(certificate))
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        stack.callback(server.shutdown)
         stack.callback(server.stopped.set)
         return server
 

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import ssl
-import threading
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
@@ -21,6 +19,7 @@ from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.ports.regions import ForwardedRequest
 from rucket.runtime.system import SystemClock
 from tests.support.server import free_ports
+from tests.support.stub_server import StubHandler, StubServer
 
 SECRET = "a secret of the whole deployment"
 
@@ -48,7 +47,7 @@ class _LongAgo(SystemClock):
         return super().wall_ms() - (CERTIFICATE_LIFETIME_DAYS + 1) * 24 * 60 * 60 * 1000
 
 
-class _FullRegion(BaseHTTPRequestHandler):
+class _FullRegion(StubHandler):
     def do_GET(self):
         self.send_response(507)
         self.end_headers()
@@ -56,7 +55,7 @@ class _FullRegion(BaseHTTPRequestHandler):
 
     def do_PUT(self):
         """Answers with what it was sent: a header of every name, and the body in two pieces."""
-        body = self.rfile.read(int(self.headers["content-length"]))
+        body = self.read_body()
         self.send_response(200)
         for name, value in self.headers.items():
             if name.startswith("x-amz-meta-"):
@@ -66,9 +65,6 @@ class _FullRegion(BaseHTTPRequestHandler):
         self.wfile.write(body)
         if self.path == "/whole":
             self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
 
 
 class _LastingRegion(_FullRegion):
@@ -83,19 +79,13 @@ class _LastingRegion(_FullRegion):
 @contextmanager
 def _region(identity, handler=_FullRegion):
     """A region that shows this identity, and has no room; yields the way of another one to it."""
-    server = HTTPServer(("127.0.0.1", 0), handler)
-    server.socket = identity.server.wrap_socket(server.socket, server_side=True)
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    own = MemberIdentity("eu", SECRET, SystemClock(), "regions")
-    client = _client([server.server_port], server_name("us"), own.client)
-    try:
-        yield client
-    finally:
-        client.close()
-        server.shutdown()
-        thread.join()
-        server.server_close()
+    with StubServer(handler, tls=identity.server) as server:
+        own = MemberIdentity("eu", SECRET, SystemClock(), "regions")
+        client = _client([server.server_port], server_name("us"), own.client)
+        try:
+            yield client
+        finally:
+            client.close()
 
 
 @pytest.mark.parametrize(

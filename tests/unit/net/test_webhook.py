@@ -8,7 +8,6 @@ import json
 import threading
 import time
 from contextlib import suppress
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING
 
 import pytest
@@ -18,6 +17,7 @@ from rucket.net import http_client
 from rucket.net.s3_notification import encode_notification
 from rucket.net.webhook import SIGNATURE_HEADER, Webhook, WebhookTarget
 from rucket.state.delivery.events import Event, EventKind
+from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -28,13 +28,12 @@ _DELETED = Event(EventKind.OBJECT_DELETED, 18, _HLC + 1, bytes(16), "bucket", "k
 _MADE = Event(EventKind.BUCKET_CREATED, 1, _HLC, bytes(16), "bucket", owner_id="owner")
 
 
-class _Server(ThreadingHTTPServer):
+class _Server(StubServer):
     """Remembers what was posted, and answers with `status`."""
 
-    daemon_threads = True
-
     def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
+        super().__init__(_Handler)
+        self.url += "/hook?token=x"
         self.bodies: list[bytes] = []
         self.headers: list[dict[str, str]] = []
         self.connections: set[object] = set()
@@ -44,18 +43,14 @@ class _Server(ThreadingHTTPServer):
         self.hang = threading.Event()
         self.hang.set()
 
-    @property
-    def url(self) -> str:
-        return f"http://127.0.0.1:{self.server_port}/hook?token=x"
 
-
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self) -> None:
         assert isinstance(self.server, _Server)
         assert self.path == "/hook?token=x"
-        body = self.rfile.read(int(self.headers["content-length"]))
+        body = self.read_body()
         self.server.hang.wait(10)
         self.server.bodies.append(body)
         self.server.headers.append({name.lower(): value for name, value in self.headers.items()})
@@ -67,29 +62,18 @@ class _Handler(BaseHTTPRequestHandler):
                     self.wfile.write(piece)
             return
         try:
-            self.send_response(self.server.status)
-            self.send_header("content-length", "2")
-            self.end_headers()
-            self.wfile.write(b"ok")
+            self.respond(self.server.status, b"ok")
         except (BrokenPipeError, ConnectionResetError):  # it didn't wait
             self.close_connection = True
         if self.server.closes:
             self.close_connection = True
 
-    def log_message(self, format: str, *arguments: object) -> None:  # noqa: A002
-        """Says nothing."""
-
 
 @pytest.fixture
 def server() -> Iterator[_Server]:
-    server = _Server()
-    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-    thread.start()
-    yield server
-    server.hang.set()
-    server.shutdown()
-    thread.join()
-    server.server_close()
+    with _Server() as server:
+        yield server
+        server.hang.set()
 
 
 def _webhook(url: str, secret: str = "", timeout_s: float = 5.0) -> Webhook:
@@ -159,8 +143,7 @@ def test_no_event_goes_where_clouds_tell_secrets(
 
 def test_nobody_there_is_a_failure(server: _Server) -> None:
     """Named by the host, without what may be secret in the URL."""
-    server.shutdown()
-    server.server_close()
+    server.stop()
 
     with pytest.raises(DeliveryFailedError, match=r"127\.0\.0\.1") as failure:
         _webhook(server.url).deliver([_PUT])

@@ -1,13 +1,11 @@
 """A region that says of replication what a test wants, one answer after the other."""
 
-import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
+from tests.support.stub_server import StubHandler, StubServer
 from tests.support.toml_text import to_toml
 
 
@@ -52,36 +50,25 @@ def answering(
     """
     left = list(answers)
 
-    class Region(BaseHTTPRequestHandler):
+    class Region(StubHandler):
         def do_GET(self) -> None:
             if self.path == "/_geo/verify?token=1":
-                self.send_response(200)
-                self.end_headers()
-                self.wfile.write(json.dumps(compared(left[-1], comparison)).encode())
+                self.respond_json(200, compared(left[-1], comparison))
                 return
-            is_known = self.path == "/_geo/status"
-            self.send_response(200 if is_known or "health" in self.path else 404)
-            self.end_headers()
-            if is_known:
-                answer = left.pop(0) if len(left) > 1 else left[0]
-                self.wfile.write(json.dumps(answer).encode())
+            if self.path == "/_geo/status":
+                self.respond_json(200, left.pop(0) if len(left) > 1 else left[0])
+            else:
+                self.respond(200 if "health" in self.path else 404)
 
         def do_POST(self) -> None:
-            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            self.read_body()
             is_known = self.path == "/_geo/join" or (comparison and self.path == "/_geo/verify")
-            self.send_response(200 if is_known else 404)
-            self.end_headers()
-            self.wfile.write(json.dumps({"buckets": buckets, "users": [], "token": "1"}).encode())
+            self.respond_json(
+                200 if is_known else 404, {"buckets": buckets, "users": [], "token": "1"}
+            )
 
-        def log_message(self, *_: object) -> None:
-            return
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Region) as server:
-        Thread(target=server.serve_forever).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
+    with StubServer(Region) as server:
+        yield server.url
 
 
 def write_settings(region: Path, endpoint: str, **more: Any) -> None:

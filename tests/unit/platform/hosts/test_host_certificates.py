@@ -5,11 +5,9 @@ import os
 import pwd
 import socket
 import ssl
-import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,6 +24,7 @@ from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.provider.certificate_authority import Identity, create_ca, issue
 from rucket_platform.provider.hosts.host_node import host_plan
+from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.hosts.fake_hosts import ssh
 from tests.unit.platform.provider.hosts.local_agents import KNOWN, node
 
@@ -34,23 +33,19 @@ AUTHORITY: Final = create_ca("test")
 OLD, NEW = (issue(AUTHORITY, ["127.0.0.1"]) for _ in range(2))
 
 
-class Health(BaseHTTPRequestHandler):
+class Health(StubHandler):
     """Answers whether the server is ready."""
 
     def do_GET(self) -> None:
         assert isinstance(self.server, Server)
-        self.send_response(HTTPStatus.OK if self.server.is_ready else HTTPStatus.BAD_GATEWAY)
-        self.end_headers()
-
-    def log_message(self, *_: Any, **__: Any) -> None:
-        """Nobody reads it."""
+        self.respond(HTTPStatus.OK if self.server.is_ready else HTTPStatus.BAD_GATEWAY)
 
 
-class Server(HTTPServer):
+class Server(StubServer):
     """Reads its certificate as a node does, unless it is told to take a new one badly."""
 
     def __init__(self, directory: Path) -> None:
-        super().__init__(("127.0.0.1", 0), Health)
+        super().__init__(Health)
         self.files = (directory / "certificate.pem", directory / "key.pem")
         self.is_ready = True
         self.reads_again = True
@@ -91,11 +86,7 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
         (tmp_path / "rucket.toml").write_text(settings)
         (tmp_path / "node.json").write_text(json.dumps(OWNER))
         (tmp_path / "applied").write_text("1")
-        thread = threading.Thread(target=made.serve_forever, args=(0.01,))
-        thread.start()
         yield made
-        made.shutdown()
-        thread.join()
 
 
 def test_a_node_that_serves_gets_another_certificate_in_its_turn(server: Server) -> None:

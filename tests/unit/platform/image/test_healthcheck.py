@@ -2,37 +2,26 @@
 
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
 from tests.support.paths import REPOSITORY
 from tests.support.server import free_ports
+from tests.support.stub_server import StubHandler, StubServer
 
 _SCRIPT = REPOSITORY / "platform" / "image" / "healthcheck.py"
 
 
 @contextmanager
 def _server(status: int) -> Iterator[int]:
-    class Answer(BaseHTTPRequestHandler):
+    class Answer(StubHandler):
         def do_GET(self) -> None:
-            self.send_response(status if self.path == "/minio/health/live" else 404)
-            self.end_headers()
+            self.respond(status if self.path == "/minio/health/live" else 404)
 
-        def log_message(self, *_: object) -> None:
-            """Keep quiet."""
-
-    with HTTPServer(("127.0.0.1", 0), Answer) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-        thread.start()
-        try:
-            yield server.server_port
-        finally:
-            server.shutdown()
-            thread.join()
+    with StubServer(Answer) as server:
+        yield server.server_port
 
 
 def _check(bind: str) -> subprocess.CompletedProcess[str]:

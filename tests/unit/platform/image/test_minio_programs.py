@@ -1,40 +1,30 @@
 """The image's `curl` and `mc`, with the command lines of common health checks."""
 
 import runpy
-import threading
 from collections.abc import Callable, Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
 
 from tests.support.paths import REPOSITORY
 from tests.support.server import free_ports
+from tests.support.stub_server import StubHandler, StubServer
 
 _IMAGE = REPOSITORY / "platform" / "image"
 _STATUSES = {"/minio/health/live": 200, "/minio/health/cluster": 200, "/moved": 307}
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(StubHandler):
     def do_GET(self) -> None:
-        self.send_response(_STATUSES.get(self.path, 503))
-        self.send_header("Location", "/minio/health/live")
-        self.end_headers()
+        self.respond(_STATUSES.get(self.path, 503), headers={"Location": "/minio/health/live"})
 
-    do_HEAD = do_GET  # noqa: N815
-
-    def log_message(self, *_: object) -> None:
-        """Logs nothing."""
+    do_HEAD = do_GET
 
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    with HTTPServer(("127.0.0.1", 0), _Handler) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-        thread.start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
-        thread.join()
+    with StubServer(_Handler) as server:
+        yield server.url
 
 
 def _program(name: str) -> Callable[[list[str]], int]:

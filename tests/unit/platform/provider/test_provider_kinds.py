@@ -2,9 +2,7 @@
 
 import asyncio
 import json
-from http.server import ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
 import pytest
@@ -34,6 +32,7 @@ from rucket_platform.substrates.substrate import (
     Observation,
 )
 from tests.support.server import free_ports
+from tests.support.stub_server import StubServer
 from tests.unit.platform.provider.fake_nodes import NODE_TYPE, FakeSubstrate, inputs, state, urn
 from tests.unit.platform.substrates.stand_in_server import Health
 
@@ -280,12 +279,10 @@ def test_a_single_node_becomes_the_first_of_three(tmp_path: Path) -> None:
 
 def test_a_region_is_reached_by_whichever_node_is_ready() -> None:
     """The first one that answers is taken; the first of all if none does."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), Health) as server:
-        Thread(target=server.serve_forever).start()
-        ready = f"http://127.0.0.1:{server.server_port}"
+    with StubServer(Health) as server:
+        ready = server.url
         region = Connection(f"http://127.0.0.1:{free_ports(1)[0]}", "eu", "root", "hush", (ready,))
         found = require_connection(region)
-        server.shutdown()
 
     assert found.endpoint == ready
     assert require_connection(region).endpoint == region.endpoint

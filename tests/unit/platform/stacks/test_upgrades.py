@@ -1,16 +1,14 @@
 """`make finish`: from then on there is no way back. Servers are stood for."""
 
-import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
 
 import pytest
 
 from rucket_platform.errors import StackError
 from rucket_platform.stacks.outputs import RegionOutputs
 from rucket_platform.stacks.upgrades import finalize_upgrades
+from tests.support.stub_server import StubHandler, StubServer
 
 
 @contextmanager
@@ -19,28 +17,18 @@ def node(newest_version: int | None, finished: list[str]) -> Iterator[str]:
     for one that says nothing of upgrades. It notes that its upgrade was finished.
     """
 
-    class Node(BaseHTTPRequestHandler):
+    class Node(StubHandler):
         def do_GET(self) -> None:
             is_known = newest_version is not None or "health" in self.path
-            self.send_response(200 if is_known else 404)
-            self.end_headers()
             upgrade = {"is_finished": newest_version == 3, "newest_version": newest_version}
-            self.wfile.write(json.dumps(upgrade).encode())
+            self.respond_json(200 if is_known else 404, upgrade)
 
         def do_POST(self) -> None:
             finished.append(self.path)
-            self.send_response(200)
-            self.end_headers()
+            self.respond(200)
 
-        def log_message(self, *_: object) -> None:
-            return
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Node) as server:
-        Thread(target=server.serve_forever).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
+    with StubServer(Node) as server:
+        yield server.url
 
 
 def region(name: str, *endpoints: str) -> RegionOutputs:

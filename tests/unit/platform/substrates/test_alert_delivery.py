@@ -3,11 +3,9 @@
 import json
 import shutil
 import subprocess
-import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +18,7 @@ from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.substrates import monitoring_files
 from rucket_platform.wait import wait_until
 from tests.support.server import free_ports
+from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.hosts.monitoring_host import inputs
 from tests.unit.platform.resource_inputs import given
 
@@ -27,27 +26,19 @@ _ALERTMANAGER = shutil.which("prometheus-alertmanager") or shutil.which("alertma
 _KIND = MonitoringKind(MonitoringServices())
 
 
-class _Metrics(BaseHTTPRequestHandler):
+class _Metrics(StubHandler):
     def do_GET(self) -> None:
-        self.send_response(200)
-        self.send_header("content-type", "text/plain; version=0.0.4")
-        self.end_headers()
-        self.wfile.write(b'rucket_storage_device_undrainable{device="1"} 3\n')
-
-    def log_message(self, *_: Any, **__: Any) -> None:
-        pass
+        self.respond(
+            200,
+            b'rucket_storage_device_undrainable{device="1"} 3\n',
+            headers={"content-type": "text/plain; version=0.0.4"},
+        )
 
 
 @contextmanager
 def _failing_node() -> Iterator[str]:
-    with HTTPServer(("127.0.0.1", 0), _Metrics) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-        thread.start()
-        try:
-            yield f"eu-central-1/eu-1=http://127.0.0.1:{server.server_port}/metrics"
-        finally:
-            server.shutdown()
-            thread.join()
+    with StubServer(_Metrics) as server:
+        yield f"eu-central-1/eu-1={server.url}/metrics"
 
 
 @contextmanager

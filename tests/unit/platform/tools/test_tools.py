@@ -9,7 +9,7 @@ import tempfile
 import threading
 from collections.abc import Iterator
 from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -30,13 +30,13 @@ from rucket_platform.tools.pinned import (
 from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.release import download_release
 from tests.support.marked_processes import mark, marked
+from tests.support.stub_server import StubHandler, StubServer
 
 ARCHIVE = f"pulumi-v{PULUMI_VERSION}-{release_platform()}.tar.gz"
 
 
-class QuietHandler(SimpleHTTPRequestHandler):
-    def log_message(self, *_: object) -> None:
-        return
+class QuietHandler(StubHandler, SimpleHTTPRequestHandler):
+    """Serves the files of a directory."""
 
 
 @pytest.fixture
@@ -45,12 +45,8 @@ def releases(tmp_path: Path) -> Iterator[tuple[Path, str]]:
     directory = tmp_path / "releases"
     directory.mkdir()
     handler = partial(QuietHandler, directory=str(directory))
-    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
-        yield directory, f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
-        thread.join()
+    with StubServer(handler) as server:
+        yield directory, server.url
 
 
 @pytest.fixture(autouse=True)

@@ -1,12 +1,9 @@
 """Every stack-file field has a change class, and the provider refuses what the table refuses."""
 
 import asyncio
-import json
 import shutil
 from collections.abc import Callable, Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
 import pytest
@@ -32,6 +29,7 @@ from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.topology import Host
 from tests.support.paths import REPOSITORY
+from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.fake_region import status, write_settings
 from tests.unit.platform.provider.fake_nodes import NODE_TYPE, FakeSubstrate, inputs, state, urn
 
@@ -98,21 +96,14 @@ def deployed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Deploy
     monkeypatch.setattr(peers, "call", _call_host)
     monkeypatch.setattr(HelmReleases, "status", lambda *_: NodeStatus.RUNNING)
 
-    class Server(BaseHTTPRequestHandler):
+    class Server(StubHandler):
         def do_GET(self) -> None:
-            self.send_response(200)
-            self.end_headers()
             body = {"buckets": made.buckets, **status(is_joined=made.is_joined)}
-            self.wfile.write(json.dumps(body).encode())
+            self.respond_json(200, body)
 
-        def log_message(self, *_: object) -> None:
-            return
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Server) as server:
-        Thread(target=server.serve_forever, args=(0.01,)).start()
-        write_settings(tmp_path / "eu", f"http://127.0.0.1:{server.server_port}")
+    with StubServer(Server) as server:
+        write_settings(tmp_path / "eu", server.url)
         yield made
-        server.shutdown()
 
 
 def region(name: str = "eu", node: Stack | None = None, **more: Any) -> Stack:

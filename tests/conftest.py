@@ -30,6 +30,13 @@ _OF_SOMETHING_ELSE = (
 for _name in os.environ.keys() & set(_OF_SOMETHING_ELSE):
     del os.environ[_name]
 
+# No test may find the developer's AWS profiles, or request credentials from a metadata service.
+os.environ.update(
+    AWS_CONFIG_FILE=os.devnull,
+    AWS_SHARED_CREDENTIALS_FILE=os.devnull,
+    AWS_EC2_METADATA_DISABLED="true",
+)
+
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 """Container images often set it; then each server that a test starts compiles all its modules."""

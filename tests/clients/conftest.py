@@ -6,7 +6,6 @@ import secrets
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import boto3
 import pytest
 from botocore.config import Config
 from mypy_boto3_s3 import S3Client
@@ -17,6 +16,7 @@ from tests.clients.locked_environments import (
     ToolMissingError,
     provide,
 )
+from tests.support.clients import boto_client
 from tests.support.target import Target, open_target
 
 ProvideClient = Callable[[Client], list[str]]
@@ -66,12 +66,10 @@ def provide_client(request: pytest.FixtureRequest) -> ProvideClient:
 @pytest.fixture(scope="package")
 def owner_s3(target: Target) -> S3Client:
     """The owner's own S3 client, to prepare and to look behind the client under test."""
-    return boto3.client(
+    return boto_client(
+        target,
         "s3",
-        endpoint_url=target.endpoint,
-        region_name=target.region,
-        aws_access_key_id=target.owner.access_key,
-        aws_secret_access_key=target.owner.secret_key,
+        target.owner,
         config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 2}),
     )
 

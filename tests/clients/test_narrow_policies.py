@@ -5,7 +5,6 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
-import boto3
 import pytest
 from mypy_boto3_s3 import S3Client
 
@@ -13,6 +12,7 @@ from tests.clients.configured import RCLONE_ROOT_OPTIONS, aws_as, rclone_as, res
 from tests.clients.conftest import ProvideClient
 from tests.clients.file_trees import MIB, tree_digests, write_file, write_tree
 from tests.clients.locked_environments import AWS_CLI, RCLONE, RESTIC, S3CMD
+from tests.support.clients import boto_client
 from tests.support.server import Credentials
 from tests.support.target import Target
 
@@ -27,13 +27,7 @@ def user(
     request: pytest.FixtureRequest, target: Target, owner_s3: S3Client, bucket: str
 ) -> Iterator[Credentials]:
     """An IAM user who may list the bucket, and read, write and delete its objects."""
-    iam = boto3.client(
-        "iam",
-        endpoint_url=target.endpoint,
-        region_name=target.region,
-        aws_access_key_id=target.owner.access_key,
-        aws_secret_access_key=target.owner.secret_key,
-    )
+    iam = boto_client(target, "iam", target.owner)
     name = f"narrow-{secrets.token_hex(4)}"
     arn = iam.create_user(UserName=name)["User"]["Arn"]
     key = iam.create_access_key(UserName=name)["AccessKey"]

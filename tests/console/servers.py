@@ -5,11 +5,18 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-import boto3
 from botocore.config import Config
 
+from tests.support.clients import boto_client
 from tests.support.cluster import Cluster
-from tests.support.server import LOOPBACK, ROOT, Credentials, RucketProcess, free_ports
+from tests.support.server import (
+    LOOPBACK,
+    ROOT,
+    Credentials,
+    RucketProcess,
+    free_ports,
+    start_together,
+)
 
 START_TIMEOUT_S = 90.0
 
@@ -43,21 +50,16 @@ def running_server(
 def running_cluster(directory: Path) -> Iterator[Cluster]:
     cluster = Cluster(directory)
     with ExitStack() as stack:
-        for server in cluster.servers.values():
-            with_console(server).spawn()
-            stack.callback(server.kill)
-        for server in cluster.servers.values():
-            server.wait_ready(START_TIMEOUT_S)
+        servers = [with_console(server) for server in cluster.servers.values()]
+        start_together(servers, stack, START_TIMEOUT_S)
         yield cluster
 
 
 def client_of(server: RucketProcess, service: str, credentials: Credentials = ROOT) -> Any:
     """Returns a boto3 client."""
-    return boto3.client(
+    return boto_client(
+        server,
         service,
-        endpoint_url=server.endpoint,
-        aws_access_key_id=credentials.access_key,
-        aws_secret_access_key=credentials.secret_key,
-        region_name=server.region,
+        credentials,
         config=Config(retries={"total_max_attempts": 5, "mode": "standard"}),
     )

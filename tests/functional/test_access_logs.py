@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 
 from tests.functional.access_logs import allow, enable, keys, lines
 from tests.support.clients import s3_client
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, BOB, RucketProcess
 from tests.support.target import Target
 
@@ -35,12 +36,13 @@ def stranger_s3(server):
 
 def wait_for_lines(s3, bucket, *operations, prefix=""):
     """All lines, once there is one about each of these."""
-    for _ in range(300):
+
+    def complete_lines():
         found = lines(s3, bucket, prefix)
-        if not Counter(operations) - Counter(line["operation"] for line in found):
-            return found
-        time.sleep(0.1)
-    pytest.fail(f"not all of {operations} are in {found}")
+        missing = Counter(operations) - Counter(line["operation"] for line in found)
+        return None if missing else found
+
+    return wait_until(complete_lines, lambda: f"{operations} are in {lines(s3, bucket, prefix)}")
 
 
 def test_requests_to_a_bucket_are_told_to_another(s3, stranger_s3):

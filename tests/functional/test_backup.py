@@ -10,9 +10,7 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-import boto3
-from botocore.config import Config
-
+from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.server import ALICE, RucketProcess, rucket_command
@@ -26,17 +24,6 @@ if TYPE_CHECKING:
 
 
 KEYS = 30
-
-
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
 
 
 class _Writer(threading.Thread):
@@ -75,7 +62,7 @@ def test_a_backup_of_a_running_server_is_whole(tmp_path: Path) -> None:
     """Twice, and once killed in between: what is restored reads as it was, every byte."""
     target, restored = tmp_path / "backup", tmp_path / "restored/data"
     with RucketProcess(tmp_path / "server") as server:
-        client = _client(server)
+        client = s3_client(server, ALICE)
         client.create_bucket(Bucket="bucket")
         writer = _Writer(client, 1)
         writer.start()
@@ -102,8 +89,8 @@ def test_a_backup_of_a_running_server_is_whole(tmp_path: Path) -> None:
         _read_all(client)
 
     with RucketProcess(tmp_path / "restored") as again:
-        assert _read_all(_client(again)) > 0
-        _client(again).put_object(Bucket="bucket", Key="new", Body=b"x")
+        assert _read_all(s3_client(again, ALICE)) > 0
+        s3_client(again, ALICE).put_object(Bucket="bucket", Key="new", Body=b"x")
 
 
 def test_blobs_return_to_the_devices_that_they_were_on(tmp_path: Path) -> None:
@@ -112,7 +99,7 @@ def test_blobs_return_to_the_devices_that_they_were_on(tmp_path: Path) -> None:
     bodies = {f"key-{number}": bytes([number]) * (20_000 << number % 8) for number in range(48)}
     target = tmp_path / "backup"
     with RucketProcess(tmp_path / "old", _on_devices(paths, "one", "two", "three")) as server:
-        client = _client(server)
+        client = s3_client(server, ALICE)
         client.create_bucket(Bucket="bucket")
         for key, body in bodies.items():
             client.put_object(Bucket="bucket", Key=key, Body=body)
@@ -126,7 +113,7 @@ def test_blobs_return_to_the_devices_that_they_were_on(tmp_path: Path) -> None:
 
     restored = run_rucket("restore", str(target), "-c", str(new.config_path))
     with new:
-        client = _client(new)
+        client = s3_client(new, ALICE)
         client.put_object(Bucket="bucket", Key="new", Body=b"n" * 100_000)
         read = {key: client.get_object(Bucket="bucket", Key=key)["Body"].read() for key in bodies}
         new.stop()
@@ -153,7 +140,7 @@ def test_a_backup_is_restored_beside_the_server_that_it_is_of(tmp_path: Path) ->
         return run_rucket(*arguments, cwd=tmp_path / "server")
 
     with RucketProcess(tmp_path / "server", _on_devices(paths, "one", "two")) as server:
-        client = _client(server)
+        client = s3_client(server, ALICE)
         client.create_bucket(Bucket="bucket")
         client.put_object(Bucket="bucket", Key="key", Body=body)
         assert documented("backup", str(target)).returncode == 0
@@ -171,7 +158,7 @@ def test_a_backup_is_restored_beside_the_server_that_it_is_of(tmp_path: Path) ->
         environment={"RUCKET__STORAGE__DEVICES": "[]"},
     )
     with again:
-        assert _client(again).get_object(Bucket="bucket", Key="key")["Body"].read() == body
+        assert s3_client(again, ALICE).get_object(Bucket="bucket", Key="key")["Body"].read() == body
 
 
 def _on_devices(paths: Mapping[str, Path], *names: str) -> dict[str, Toml]:

@@ -9,14 +9,13 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
-import boto3
 import pytest
 from botocore import auth
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from tests.support.certificates import write_certificate
-from tests.support.clients import s3_client
+from tests.support.clients import boto_client, s3_client
 from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess, free_ports
 
@@ -79,13 +78,11 @@ def _through(program, directory, server):
     with subprocess.Popen([f"/usr/sbin/{program}", *arguments]) as process:
         try:
             wait_until(lambda: process.poll() is not None or _listens(port), "the proxy listens")
-            yield boto3.client(
+            yield boto_client(
+                server,
                 "s3",
                 endpoint_url=f"https://127.0.0.1:{port}",
                 verify=str(directory / "cert.pem"),
-                region_name=server.region,
-                aws_access_key_id=ROOT.access_key,
-                aws_secret_access_key=ROOT.secret_key,
                 config=Config(s3={"addressing_style": "path"}),
             )
         finally:

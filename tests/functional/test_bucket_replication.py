@@ -1,6 +1,5 @@
 """Replication of buckets between two real servers, each of which is a target of the other."""
 
-import time
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -15,10 +14,10 @@ from tests.functional.replication_rules import (
 )
 from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, ROOT, RucketProcess
 from tests.support.target import Target
 
-ATTEMPTS_MAX = 600
 PART = b"0123456789abcdef" * (5 * 2**16)
 
 
@@ -41,16 +40,11 @@ def _client(server, credentials=ROOT):
 
 def _wait(look, wanted):
     """Returns once `look` finds what is wanted."""
-    found = None
-    for _ in range(ATTEMPTS_MAX):
-        try:
-            found = look()
-        except (ClientError, BotoCoreError) as error:
-            found = error
-        if found == wanted:
-            return
-        time.sleep(0.1)
-    pytest.fail(f"{found!r}, not {wanted!r}")
+    wait_until(
+        lambda: look() == wanted,
+        lambda: f"{look()!r} becomes {wanted!r}",
+        retry_on=(ClientError, BotoCoreError),
+    )
 
 
 def _checksums(answer):

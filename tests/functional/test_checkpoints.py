@@ -5,39 +5,16 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-import boto3
-from botocore.config import Config
-
+from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, QUICK_CHECKPOINTS, RucketProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
-    from mypy_boto3_s3 import S3Client
 
-WAIT_S = 60.0
 STORAGE = {"wal": {"segment_size_bytes": 1 << 20, "checkpoint_log_bytes": 1 << 20}}
-
-
-def _wait_for(condition: Callable[[], object]) -> None:
-    for _ in range(round(WAIT_S / 0.05)):
-        if condition():
-            return
-        time.sleep(0.05)
-    raise AssertionError("it didn't happen in time")
-
-
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
 
 
 def _metric(server: RucketProcess, name: str) -> float:
@@ -58,7 +35,7 @@ def test_an_index_is_built_again_as_it_was(tmp_path: Path) -> None:
     server = RucketProcess(tmp_path / "server", {"storage": STORAGE})
     server.timers = QUICK_CHECKPOINTS
     with server:
-        client = _client(server)
+        client = s3_client(server, ALICE)
         client.create_bucket(Bucket="bucket")
         checkpoints = server.data_dir / "checkpoints"
         written: dict[str, bytes] = {}
@@ -71,9 +48,9 @@ def test_an_index_is_built_again_as_it_was(tmp_path: Path) -> None:
                 client.put_object(Bucket="bucket", Key=key, Body=written[key])
             return len(list(checkpoints.glob("*.ckpt"))) == 2
 
-        _wait_for(more)
-        _wait_for(lambda: not (server.data_dir / "wal/0000000001.wal").exists())
-        _wait_for(lambda: _metric(server, "rucket_checkpoint_taken_total") >= 2)
+        wait_until(more, pause_s_max=0.05)
+        wait_until(lambda: not (server.data_dir / "wal/0000000001.wal").exists(), pause_s_max=0.05)
+        wait_until(lambda: _metric(server, "rucket_checkpoint_taken_total") >= 2, pause_s_max=0.05)
         assert _metric(server, "rucket_checkpoint_position") > 1
         client.delete_object(Bucket="bucket", Key=written.popitem()[0])
         server.kill()
@@ -100,7 +77,7 @@ def test_an_index_is_built_again_as_it_was(tmp_path: Path) -> None:
 def test_an_emptied_log_never_leads_to_an_empty_store(tmp_path: Path) -> None:
     """The start is refused, with or without the index; accepting the index loses nothing."""
     with RucketProcess(tmp_path / "server") as server:
-        client = _client(server)
+        client = s3_client(server, ALICE)
         client.create_bucket(Bucket="bucket")
         client.put_object(Bucket="bucket", Key="large", Body=b"x" * 100_000)
         server.stop()

@@ -10,10 +10,10 @@ from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-import boto3
 import pytest
 from botocore.config import Config
 
+from tests.support.clients import boto_client
 from tests.support.cluster import Cluster
 from tests.support.forked_rucket import ForkedRucket, run_rucket
 from tests.support.polling import wait_until
@@ -54,11 +54,10 @@ def _killed_afterwards(
 
 
 def _client(server: RucketProcess, user: Credentials = ROOT) -> Any:
-    return boto3.client(
+    return boto_client(
+        server,
         "s3",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=user.access_key,
-        aws_secret_access_key=user.secret_key,
+        user,
         region_name="us-east-1",
         config=Config(retries={"total_max_attempts": 5, "mode": "standard"}),
     )

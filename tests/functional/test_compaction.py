@@ -9,9 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-import boto3
-from botocore.config import Config
-
+from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.server import ALICE, RucketProcess
 
@@ -65,17 +63,6 @@ class Worker:
         assert found == self.held[key], f"{key} isn't what was written"
 
 
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
-
-
 def _metric(server: RucketProcess, name: str) -> float:
     lines = server.metrics().splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
@@ -95,8 +82,8 @@ def test_segments_are_compacted_while_clients_read_and_write(tmp_path: Path) -> 
     server = RucketProcess(tmp_path / "server", {"storage": STORAGE})
     server.timers = {"rucket.jobs.compaction.PacedCompaction.__init__.idle_s": 2.0}
     with server:
-        _client(server).create_bucket(Bucket="bucket")
-        workers = [Worker(_client(server), number) for number in range(CLIENT_COUNT)]
+        s3_client(server, ALICE).create_bucket(Bucket="bucket")
+        workers = [Worker(s3_client(server, ALICE), number) for number in range(CLIENT_COUNT)]
         stop = threading.Event()
         with ThreadPoolExecutor(CLIENT_COUNT) as pool:
             running = [pool.submit(worker.work_until, stop) for worker in workers]
@@ -118,7 +105,7 @@ def test_segments_are_compacted_while_clients_read_and_write(tmp_path: Path) -> 
         server.stop()
         assert _orphan_count(server) == 0
         server.start()
-        client = _client(server)
+        client = s3_client(server, ALICE)
         for worker in workers:
             for key in worker.held:
                 worker.check(client, key)

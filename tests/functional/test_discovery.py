@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import os
-import time
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from tests.support.clients import client_of
 from tests.support.dns_server import DnsServer, dns_server
 from tests.support.forked_rucket import run_rucket
-from tests.support.server import ROOT, RucketProcess, free_port_pair
+from tests.support.polling import wait_until
+from tests.support.server import RucketProcess, free_port_pair
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
 SERVICE = "_rucket._tcp.store.test"
@@ -32,27 +31,9 @@ def dns() -> Iterator[DnsServer]:
         yield server
 
 
-def _await(condition: Callable[[], object], what: str) -> None:
-    deadline = time.perf_counter() + WAIT_S_MAX
-    while not condition():
-        assert time.perf_counter() < deadline, f"not within {WAIT_S_MAX} s: {what}"
-        time.sleep(0.1)
-
-
-def _client(server: RucketProcess) -> Any:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-        region_name="us-east-1",
-        config=Config(retries={"total_max_attempts": 5, "mode": "standard"}),
-    )
-
-
 def _takes(server: RucketProcess, key: str, body: bytes) -> bool:
     try:
-        _client(server).put_object(Bucket="found", Key=key, Body=body)
+        client_of(server).put_object(Bucket="found", Key=key, Body=body)
     except (ClientError, BotoCoreError):
         return False
     return True
@@ -88,15 +69,17 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
         for server in servers.values():
             server.spawn()
             stack.callback(server.kill)
-        _await(lambda: '"missing":1' in servers["one"].log_tail(), "it says how many are missing")
+        wait_until(
+            lambda: '"missing":1' in servers["one"].log_tail(), "it says how many are missing"
+        )
         announce(*NAMES)
         for server in servers.values():
             server.wait_ready(WAIT_S_MAX)
-        _client(servers["one"]).create_bucket(Bucket="found")
+        client_of(servers["one"]).create_bucket(Bucket="found")
         body = os.urandom(300_000)
         assert _takes(servers["two"], "first", body)
         for server in servers.values():
-            got = _client(server).get_object(Bucket="found", Key="first")["Body"].read()
+            got = client_of(server).get_object(Bucket="found", Key="first")["Body"].read()
             assert got == body
 
         servers["three"].stop()
@@ -104,21 +87,21 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
         announce(*NAMES, "four")
         servers["three"].start(ready_timeout_s=WAIT_S_MAX)
         for name in ("one", "two"):
-            _await(
+            wait_until(
                 lambda name=name: "a node's address has changed" in servers[name].log_tail(200),
                 "it sees",
             )
         warning = "ignoring discovered nodes that do not belong to the cluster"
-        _await(lambda: warning in servers["three"].log_tail(200), "it warns of the fourth node")
+        wait_until(lambda: warning in servers["three"].log_tail(200), "it warns of the fourth node")
 
         # Without it there is no majority now, for metadata or bytes.
         dns.is_silent = True
         servers["two"].stop()
-        _await(lambda: _takes(servers["one"], "second", body), "it is reached where it is now")
-        _await(lambda: _takes(servers["three"], "third", body), "it takes writes itself")
+        wait_until(lambda: _takes(servers["one"], "second", body), "it is reached where it is now")
+        wait_until(lambda: _takes(servers["three"], "third", body), "it takes writes itself")
 
         servers["two"].start(ready_timeout_s=WAIT_S_MAX)
-        got = _client(servers["two"]).get_object(Bucket="found", Key="third")["Body"].read()
+        got = client_of(servers["two"]).get_object(Bucket="found", Key="third")["Body"].read()
         assert got == body
 
 
@@ -154,7 +137,7 @@ def test_a_server_that_waits_for_others_ends_when_it_is_told_to(
     cluster = {"discover": f"dns:{SERVICE}", "dns_server": dns.address, "secret": "s" * 32}
     server = RucketProcess(tmp_path, {"cluster": cluster})
     server.spawn()
-    _await(lambda: '"missing":3' in server.log_tail(), "it waits")
+    wait_until(lambda: '"missing":3' in server.log_tail(), "it waits")
 
     assert server.stop() == 0
 

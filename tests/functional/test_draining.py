@@ -9,10 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
-from botocore.config import Config
 
+from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.server import ALICE, RucketProcess
 
@@ -32,17 +31,6 @@ PACKED = {"segment_size_bytes": MIB, "blob_size_bytes_max": 100_000}
 
 def _storage(*devices: dict[str, Toml]) -> dict[str, Toml]:
     return {"storage": {"devices": list(devices), "packed": dict(PACKED)}}
-
-
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
 
 
 @dataclass
@@ -80,7 +68,7 @@ class _Worker:
 
 
 def _check_all(server: RucketProcess, workers: list[_Worker]) -> None:
-    client = _client(server)
+    client = s3_client(server, ALICE)
     for worker in workers:
         for key in worker.held:
             worker.check(client, key)
@@ -111,7 +99,7 @@ def test_a_device_is_emptied_under_load_and_taken_out(tmp_path: Path) -> None:
     workers = [_Worker(number) for number in range(CLIENT_COUNT)]
     both = _storage({"path": str(one)}, {"path": str(two)})
     with RucketProcess(tmp_path / "server", both) as server:
-        client = _client(server)
+        client = s3_client(server, ALICE)
         client.create_bucket(Bucket="bucket")
         for worker in workers:
             for _ in range(60):
@@ -141,7 +129,9 @@ def _drain_under_load(root: Path, workers: list[_Worker], drained: Path, other: 
     with RucketProcess(root / "server", storage) as server:
         stop = threading.Event()
         with ThreadPoolExecutor(CLIENT_COUNT) as pool:
-            running = [pool.submit(worker.work_until, _client(server), stop) for worker in workers]
+            running = [
+                pool.submit(worker.work_until, s3_client(server, ALICE), stop) for worker in workers
+            ]
             until = time.perf_counter() + WAIT_S
             try:
                 while "drained" not in _states(server).values():

@@ -6,22 +6,21 @@ import json
 import os
 import signal
 import threading
-import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from tests.functional.bodies import MIB, content
+from tests.support.clients import boto_client
 from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, RucketProcess, ServerProcessError
 from tests.support.vault_server import TOKEN, vault_server
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
     from mypy_boto3_s3 import S3Client
@@ -40,7 +39,7 @@ ENCRYPTED_BY_DEFAULT: ServerSideEncryptionConfigurationTypeDef = {
 }
 FIRST, SECOND = "1a" * 32, "2b" * 32
 _CONFIG = Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1})
-_ATTEMPTS = 900
+_WAIT_S = 90.0
 
 
 def _server(directory: Path, **encryption: Toml) -> RucketProcess:
@@ -49,14 +48,7 @@ def _server(directory: Path, **encryption: Toml) -> RucketProcess:
 
 
 def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=_CONFIG,
-    )
+    return boto_client(server, "s3", ALICE, config=_CONFIG)
 
 
 def _files_with(directory: Path, marker: bytes) -> list[str]:
@@ -66,14 +58,6 @@ def _files_with(directory: Path, marker: bytes) -> list[str]:
         return [path.name for path in files if marker in path.read_bytes()]
     except FileNotFoundError:  # a segment that a running server has compacted meanwhile
         return _files_with(directory, marker)
-
-
-def _wait_for(condition: Callable[[], object]) -> None:
-    for _ in range(_ATTEMPTS):
-        if condition():
-            return
-        time.sleep(0.1)
-    raise AssertionError("it didn't come to pass")
 
 
 def _listed_keys(server: RucketProcess) -> list[str]:
@@ -235,13 +219,13 @@ def test_keys_are_rotated_under_load_and_through_kills(tmp_path: Path) -> None:
         for role in ("maintenance", "node", "maintenance"):
             os.kill(server.pids(role)[0], signal.SIGKILL)
             count = len(written)
-            _wait_for(partial(_has_grown, written, count + 5))
-        _wait_for(lambda: first_id not in _listed_keys(server))
+            wait_until(partial(_has_grown, written, count + 5), timeout_s=_WAIT_S)
+        wait_until(lambda: first_id not in _listed_keys(server), timeout_s=_WAIT_S)
         stop.set()
         writer.join()
         (second_id,) = _listed_keys(server)
         said = f"Master key {first_id} is no longer in use"
-        _wait_for(lambda: said in server.log_tail(100_000))
+        wait_until(lambda: said in server.log_tail(100_000), timeout_s=_WAIT_S)
     key_file.write_text(SECOND)
     with server:
         _check(_client(server), "bucket", {**objects, **written})

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import time
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_plus
@@ -14,17 +13,16 @@ import pytest
 
 from tests.crash.workload import connect
 from tests.support.cluster import NAMES, Cluster
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, QUICK_CHECKPOINTS, ROOT, RucketProcess
 from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
     from tests.support.toml_text import Toml
 
-_TIMEOUT_S = 60.0
-_PAUSE_S = 0.02
 _BEGUN = "events: starting from the current end of the write-ahead log"
 
 
@@ -88,14 +86,6 @@ def _config(receiver: _Receiver, backlog_bytes_max: int = 1024**3) -> dict[str, 
     }
 
 
-def _wait(condition: Callable[[], bool]) -> None:
-    for _ in range(int(_TIMEOUT_S / _PAUSE_S)):
-        if condition():
-            return
-        time.sleep(_PAUSE_S)
-    raise AssertionError("it took too long")
-
-
 def _has_started(*servers: RucketProcess) -> bool:
     """Whether what happens from now on is told."""
     return any(_BEGUN in server.log_path.read_text() for server in servers)
@@ -105,7 +95,7 @@ def test_what_happens_is_told(receiver: _Receiver, tmp_path: Path) -> None:
     """Buckets, objects, copies, uploads in parts; nothing that was refused."""
     with RucketProcess(tmp_path, _config(receiver)) as server:
         s3 = connect(server.endpoint, ALICE)
-        _wait(lambda: _has_started(server))
+        wait_until(lambda: _has_started(server))
         s3.create_bucket(Bucket="bucket")
         s3.create_bucket(Bucket="bucket")
         etag = s3.put_object(Bucket="bucket", Key="a key", Body=b"x")["ETag"].strip('"')
@@ -126,7 +116,7 @@ def test_what_happens_is_told(receiver: _Receiver, tmp_path: Path) -> None:
         for key in ("a key", "copy", "parts"):
             s3.delete_object(Bucket="bucket", Key=key)
         s3.delete_bucket(Bucket="bucket")
-        _wait(lambda: receiver.told[-1:] == [("BucketDeleted", "", "")])
+        wait_until(lambda: receiver.told[-1:] == [("BucketDeleted", "", "")])
 
     assert [(name, key) for name, key, _ in receiver.told] == [
         ("BucketCreated", ""),
@@ -149,7 +139,7 @@ def test_no_event_is_missing_whatever_is_killed_and_whoever_is_away(
     """
     with RucketProcess(tmp_path, _config(receiver)) as server:
         s3 = connect(server.endpoint, ALICE)
-        _wait(lambda: _has_started(server))
+        wait_until(lambda: _has_started(server))
         s3.create_bucket(Bucket="bucket")
         written: dict[str, list[tuple[str, str]]] = {}
         for number in range(60):
@@ -162,8 +152,8 @@ def test_no_event_is_missing_whatever_is_killed_and_whoever_is_away(
                 os.kill(server.wait_for_pids("node")[0], signal.SIGKILL)
             receiver.is_unreachable = 25 <= number < 45
             if number == 44:
-                _wait(lambda: receiver.refused_count > 0)
-        _wait(lambda: all(receiver.of(key) == told for key, told in written.items()))
+                wait_until(lambda: receiver.refused_count > 0)
+        wait_until(lambda: all(receiver.of(key) == told for key, told in written.items()))
 
 
 @pytest.mark.slow
@@ -176,17 +166,17 @@ def test_a_receiver_that_stays_away_does_not_fill_the_disk(
     server.timers = QUICK_CHECKPOINTS
     with server:
         s3 = connect(server.endpoint, ALICE)
-        _wait(lambda: _has_started(server))
+        wait_until(lambda: _has_started(server))
         s3.create_bucket(Bucket="bucket")
         log = tmp_path / "data/wal"
         for number in range(4000):
             s3.put_object(Bucket="bucket", Key=f"key-{number % 5}", Body=bytes(8000))
             if number > 600 and "0000000001.wal" not in os.listdir(log):  # noqa: PTH208
                 break
-        _wait(lambda: "0000000001.wal" not in os.listdir(log))  # noqa: PTH208
+        wait_until(lambda: "0000000001.wal" not in os.listdir(log))  # noqa: PTH208
         receiver.is_unreachable = False
         s3.put_object(Bucket="bucket", Key="last", Body=b"x")
-        _wait(lambda: bool(receiver.of("last")))
+        wait_until(lambda: bool(receiver.of("last")))
         assert "are LOST" in server.log_path.read_text()
 
     assert len(receiver.told) < number
@@ -214,7 +204,7 @@ def test_a_cluster_tells_each_event_whoever_leads(receiver: _Receiver, tmp_path:
     receiver.is_unreachable = True
     alone = RucketProcess(tmp_path / "alone", _config(receiver))
     with alone:
-        _wait(lambda: _has_started(alone))
+        wait_until(lambda: _has_started(alone))
         client = connect(alone.endpoint, ROOT)
         client.create_bucket(Bucket="bucket")
         write(client, 10)
@@ -228,4 +218,4 @@ def test_a_cluster_tells_each_event_whoever_leads(receiver: _Receiver, tmp_path:
         write(cluster.client(leader), 10)
         cluster.servers[leader].kill()
         write(cluster.client(next(name for name in NAMES if name != leader)), 10)
-        _wait(lambda: _tells_in_order(receiver, written))
+        wait_until(lambda: _tells_in_order(receiver, written))

@@ -12,7 +12,7 @@ import pytest
 from botocore.config import Config
 
 from rucket_platform.clients.health import Health, probe
-from rucket_platform.wait import wait_until
+from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess, free_ports
 
 if TYPE_CHECKING:

@@ -9,7 +9,6 @@ import json
 import os
 import shutil
 import subprocess
-import time
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
@@ -91,11 +90,7 @@ def _fill(client: S3Client, size_bytes: int) -> tuple[list[str], ClientError]:
 
 
 def _becomes_writable(client: S3Client) -> None:
-    for _ in range(_RECOVERY_ATTEMPT_COUNT):
-        if _refusal(client, "afterwards", b"x") is None:
-            return
-        time.sleep(0.1)  # between attempts, as a client would
-    raise AssertionError("writes don't resume")
+    wait_until(lambda: _refusal(client, "afterwards", b"x") is None, "writes resume", timeout_s=30)
 
 
 def _becomes_full(client: S3Client) -> None:

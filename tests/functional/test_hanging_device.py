@@ -12,12 +12,12 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from rucket.runtime.system import SystemClock
+from tests.support.clients import boto_client
 from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
@@ -34,12 +34,10 @@ DEVICE_TIMEOUT_S = 8.0  # for 30 s; still longer than a refusal "at once" may ta
 
 
 def _client(server: RucketProcess, read_timeout_s: float = WAIT_S_MAX) -> S3Client:
-    return boto3.client(
+    return boto_client(
+        server,
         "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
+        ALICE,
         config=Config(
             max_pool_connections=OBJECT_COUNT,
             read_timeout=read_timeout_s,

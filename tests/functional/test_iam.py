@@ -7,7 +7,6 @@ import secrets
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-import boto3
 import httpx
 import pytest
 from botocore.auth import SigV4Auth
@@ -17,7 +16,7 @@ from botocore.credentials import Credentials as BotocoreCredentials
 from botocore.exceptions import ClientError
 
 from tests.functional.admin_api import Admin, credentials_of
-from tests.support.clients import s3_client
+from tests.support.clients import boto_client, s3_client
 from tests.support.raw_http import RawClient
 from tests.support.server import Credentials
 
@@ -54,13 +53,7 @@ class Account:
 
 def client(service: str, target: Target, who: Credentials) -> Any:
     """A client of boto3 for another service than S3."""
-    return boto3.client(
-        service,
-        endpoint_url=target.endpoint,
-        region_name=target.region,
-        aws_access_key_id=who.access_key,
-        aws_secret_access_key=who.secret_key,
-    )
+    return boto_client(target, service, who)
 
 
 def refusal(call: Any, **parameters: Any) -> str:

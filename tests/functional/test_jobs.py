@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import TYPE_CHECKING, Any
 
 from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
-
-WAIT_S_MAX = 60.0
 
 
 def _job(server: RucketProcess, *arguments: str) -> str:
@@ -28,28 +25,21 @@ def _jobs(server: RucketProcess) -> dict[str, dict[str, Any]]:
     return {each["name"]: each for each in jobs}
 
 
-def _wait(condition: Callable[[], object]) -> None:
-    deadline_s = time.perf_counter() + WAIT_S_MAX
-    while not condition():
-        assert time.perf_counter() < deadline_s, "it didn't happen in time"
-        time.sleep(0.1)
-
-
 def test_a_paused_job_stays_so_through_a_restart(tmp_path: Path) -> None:
     """And one that is started runs at once, hours before its time."""
     with RucketProcess(tmp_path / "server") as server:
-        _wait(lambda: _jobs(server).get("orphans", {}).get("last_success_ms"))
+        wait_until(lambda: _jobs(server).get("orphans", {}).get("last_success_ms"))
         first_ms = _jobs(server)["orphans"]["last_success_ms"]
         _job(server, "start", "orphans")
-        _wait(lambda: _jobs(server)["orphans"]["last_success_ms"] > first_ms)
+        wait_until(lambda: _jobs(server)["orphans"]["last_success_ms"] > first_ms)
 
         assert _job(server, "pause", "scrub") == "job scrub is paused\n"
-        _wait(lambda: _jobs(server)["scrub"]["state"] == "paused")
+        wait_until(lambda: _jobs(server)["scrub"]["state"] == "paused")
         server.stop()
         server.start()
-        _wait(lambda: _jobs(server).get("scrub", {}).get("state") == "paused")
-        _wait(lambda: 'rucket_job_paused{job="scrub"} 1.0' in server.metrics())
+        wait_until(lambda: _jobs(server).get("scrub", {}).get("state") == "paused")
+        wait_until(lambda: 'rucket_job_paused{job="scrub"} 1.0' in server.metrics())
         table = _job(server, "list").splitlines()
         assert table[0].split() == "JOB NODE STATE DONE LAST SUCCESS NEXT RUN LAST ERROR".split()
         _job(server, "resume", "scrub")
-        _wait(lambda: _jobs(server)["scrub"]["state"] != "paused")
+        wait_until(lambda: _jobs(server)["scrub"]["state"] != "paused")

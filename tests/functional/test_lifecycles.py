@@ -3,13 +3,13 @@
 import base64
 import hashlib
 import os
-import time
 
-import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
+from tests.support.clients import boto_client
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, RucketProcess
 
 
@@ -25,23 +25,13 @@ def s3(tmp_path_factory):
         },
     }
     with RucketProcess(tmp_path_factory.mktemp("server"), {"storage": storage}) as server:
-        yield boto3.client(
+        yield boto_client(
+            server,
             "s3",
-            endpoint_url=server.endpoint,
+            ALICE,
             region_name="us-east-1",
-            aws_access_key_id=ALICE.access_key,
-            aws_secret_access_key=ALICE.secret_key,
             config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
         )
-
-
-def wait_for(condition):
-    """Returns once it is so."""
-    for _ in range(600):
-        if condition():
-            return
-        time.sleep(0.1)
-    pytest.fail("it didn't come about")
 
 
 def test_objects_expire_and_change_their_class(s3):
@@ -61,7 +51,7 @@ def test_objects_expire_and_change_their_class(s3):
     )
 
     expected = {"cold/a": "STANDARD_IA", "kept": "STANDARD"}
-    wait_for(
+    wait_until(
         lambda: (
             expected
             == {e["Key"]: e["StorageClass"] for e in s3.list_objects_v2(Bucket="rules")["Contents"]}
@@ -87,7 +77,7 @@ def test_all_that_a_filter_says_has_to_hold(s3):
             Bucket="filters", LifecycleConfiguration={"Rules": [rule]}
         )
 
-        wait_for(
+        wait_until(
             lambda: (
                 {entry["Key"] for entry in s3.list_objects_v2(Bucket="filters")["Contents"]}
                 == tags.keys() - {"a/large"}
@@ -114,7 +104,7 @@ def test_small_objects_keep_their_class(s3):
         listed = s3.list_objects_v2(Bucket="sizes")["Contents"]
         return [entry["StorageClass"] for entry in listed]
 
-    wait_for(lambda: classes()[2] == "STANDARD_IA")
+    wait_until(lambda: classes()[2] == "STANDARD_IA")
     assert classes() == ["STANDARD", "STANDARD_IA", "STANDARD_IA"]
 
 
@@ -133,7 +123,7 @@ def test_old_versions_go_and_the_newest_stays(s3):
     def listed():
         return [v["VersionId"] for v in s3.list_object_versions(Bucket="versions")["Versions"]]
 
-    wait_for(lambda: listed() == ids[:1:-1])
+    wait_until(lambda: listed() == ids[:1:-1])
 
 
 KEY, OTHER_KEY = os.urandom(32), os.urandom(32)

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
 
 from rucket_platform.clients.health import Health, probe
-from rucket_platform.wait import wait_until
 from tests.support.certificates import write_certificate
-from tests.support.server import LOOPBACK, ROOT, RucketProcess, free_ports
+from tests.support.clients import boto_client
+from tests.support.polling import wait_until
+from tests.support.server import LOOPBACK, RucketProcess, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -103,14 +103,7 @@ def test_the_admin_api_answers_given_networks_only(fronted: Fronted) -> None:
 
 def test_policies_and_the_log_have_the_address_of_the_client(fronted: Fronted) -> None:
     """`aws:SourceIp` tells two clients of one front apart."""
-    root = boto3.client(
-        "s3",
-        endpoint_url=fronted.server.endpoint,
-        region_name=fronted.server.region,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-        verify=fronted.certificate,
-    )
+    root = boto_client(fronted.server, "s3", verify=fronted.certificate)
     statement = {
         "Effect": "Allow",
         "Principal": "*",

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from importlib.metadata import files
 from pathlib import Path
 
-import boto3
 import pytest
 
 from tests.clients.locked_environments import BUILD_TIMEOUT_S, PythonClient, provide
+from tests.support.clients import boto_client
 from tests.support.server import ROOT, RucketProcess
 
 ROOT_DIRECTORY = Path(__file__).parents[2]
@@ -54,13 +54,7 @@ def test_a_server_with_the_lowest_versions_stores_an_object(
     server: RucketProcess, command: list[str]
 ) -> None:
     """Encrypted, with a checksum; its metrics and its command line work as well."""
-    s3 = boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-    )
+    s3 = boto_client(server, "s3")
     body = bytes(range(256)) * 8192
     s3.create_bucket(Bucket="lowest")
     s3.put_object(Bucket="lowest", Key="object", Body=body, ChecksumAlgorithm="CRC64NVME")

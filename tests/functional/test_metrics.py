@@ -6,22 +6,18 @@ import json
 import re
 import shutil
 import subprocess
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
 import httpx
 import pytest
 
 from docs.generators import metrics_page
+from tests.support.polling import wait_until
 from tests.support.server import LOOPBACK, RucketProcess, free_ports
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 _MONITORING: Final = Path(__file__).parents[2] / "platform" / "monitoring"
-_WAIT_S: Final = 60.0
 
 
 def test_the_page_lists_what_a_server_shows(tmp_path: Path) -> None:
@@ -72,9 +68,15 @@ def _try_all(prometheus: str) -> None:
         groups = httpx.get(f"{api}/rules").json()["data"]["groups"]
         return [rule for group in groups for rule in group["rules"]]
 
-    _wait_for(lambda: httpx.get(f"{prometheus}/-/ready").is_success)  # until then it's no JSON
-    _wait_for(lambda: ask("rucket_process_up > 0")["data"]["result"])
-    _wait_for(lambda: all(rule["health"] != "unknown" for rule in rules()))
+    wait_until(
+        lambda: httpx.get(f"{prometheus}/-/ready").is_success, retry_on=httpx.TransportError
+    )  # until then it's no JSON
+    wait_until(
+        lambda: ask("rucket_process_up > 0")["data"]["result"], retry_on=httpx.TransportError
+    )
+    wait_until(
+        lambda: all(rule["health"] != "unknown" for rule in rules()), retry_on=httpx.TransportError
+    )
 
     assert [rule["lastError"] for rule in rules() if rule["health"] != "ok"] == []
     for path in (_MONITORING / "dashboards").glob("*.json"):
@@ -83,14 +85,3 @@ def _try_all(prometheus: str) -> None:
                 query = each["expr"].replace("$__rate_interval", "1m")
                 answer = ask(query.replace("$region", "eu").replace("$node", "a"))
                 assert answer["status"] == "success", (path.name, panel["title"], answer)
-
-
-def _wait_for(condition: Callable[[], object]) -> None:
-    for _ in range(round(_WAIT_S / 0.1)):
-        try:
-            if condition():
-                return
-        except httpx.TransportError:
-            pass  # it doesn't listen yet
-        time.sleep(0.1)
-    raise AssertionError("it didn't happen in time")

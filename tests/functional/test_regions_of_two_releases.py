@@ -6,31 +6,27 @@ import sys
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
-import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from tests.functional.previous_release import unpack_release
+from tests.support.clients import boto_client
 from tests.support.polling import wait_until
 from tests.support.regions import NAMES, Regions
-from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from tests.support.server import RucketProcess
 
 FULL_ACCESS = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
 READ_IAM = "arn:aws:iam::aws:policy/IAMReadOnlyAccess"
 
 
 def _iam(server: RucketProcess) -> Any:
-    return boto3.client(
-        "iam",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-        region_name=NAMES[0],
-        config=Config(retries={"total_max_attempts": 1}),
+    return boto_client(
+        server, "iam", region_name=NAMES[0], config=Config(retries={"total_max_attempts": 1})
     )
 
 

@@ -12,13 +12,12 @@ from contextlib import closing, nullcontext
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING, Any
 
-import boto3
 import pytest
 from botocore.exceptions import ClientError, SSLError
 
-from rucket_platform.wait import wait_until
 from tests.support.certificates import write_certificate
-from tests.support.clients import s3_client
+from tests.support.clients import boto_client, s3_client
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, LOOPBACK, ROOT, RucketProcess
 from tests.support.target import Target
 
@@ -57,12 +56,11 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[_TlsServer]:
 
 
 def _client(server: _TlsServer, certificate: str | None) -> S3Client:
-    client: S3Client = boto3.client(
+    client: S3Client = boto_client(
+        server,
         "s3",
+        ALICE,
         endpoint_url=server.endpoint.replace("http://", "https://"),
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        region_name=server.region,
         verify=certificate,
     )
     return client
@@ -167,13 +165,17 @@ def _shown(server: _TlsServer) -> str:
 
 def _wait_for_log(server: _TlsServer, message: str, *, process_count: int) -> None:
     """Until so many processes have logged this."""
-    for _ in range(600):
+
+    def is_logged() -> bool:
         lines = server.log_path.read_text().split("\n")[:-1]
         said = {line["process"] for line in map(json.loads, lines) if line["event"] == message}
-        if len(said) == process_count:
-            return
-        time.sleep(0.05)
-    pytest.fail(f"{process_count} processes don't say {message!r}:\n{server.log_tail()}")
+        return len(said) == process_count
+
+    wait_until(
+        is_logged,
+        lambda: f"{process_count} processes log {message!r}:\n{server.log_tail()}",
+        timeout_s=30,
+    )
 
 
 def test_a_renewed_certificate_is_shown_without_a_restart(tmp_path: Path) -> None:

@@ -3,11 +3,10 @@
 import json
 from http.client import HTTPConnection
 
-import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.support.clients import remove_bucket
+from tests.support.clients import boto_client, remove_bucket
 from tests.support.raw_http import RawAnswer, RawClient
 from tests.support.server import ALICE, RucketProcess
 
@@ -28,13 +27,7 @@ def server(tmp_path_factory):
 @pytest.fixture(scope="module")
 def s3(server):
     """The owner's client."""
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-    )
+    return boto_client(server, "s3", ALICE)
 
 
 def open_bucket(s3, name):

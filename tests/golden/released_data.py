@@ -16,14 +16,14 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
+from tests.support.clients import boto_client
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, Credentials, RucketProcess, rucket_command
 
 if TYPE_CHECKING:
@@ -44,17 +44,14 @@ SETTINGS: dict[str, Toml] = {
 }
 _BUCKETS = ("plain", "encrypted")
 _OVERWRITES = 300
-_WAIT_S = 60.0
 
 
 def client(server: RucketProcess, credentials: Credentials = ALICE) -> S3Client:
     """A client of a user."""
-    return boto3.client(
+    return boto_client(
+        server,
         "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=credentials.access_key,
-        aws_secret_access_key=credentials.secret_key,
+        credentials,
         config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
     )
 
@@ -145,14 +142,6 @@ def _fill(s3: S3Client, bucket: str) -> None:
             )
 
 
-def _wait_for(directory: Path, pattern: str) -> None:
-    for _ in range(int(_WAIT_S)):
-        if list(directory.glob(pattern)):
-            return
-        time.sleep(1)
-    raise TimeoutError(f"there is no {pattern} in {directory}")
-
-
 def write(target: Path) -> None:
     """Makes the files of the version whose `rucket` this environment has."""
     with tempfile.TemporaryDirectory() as scratch:
@@ -165,8 +154,12 @@ def write(target: Path) -> None:
             for number in range(_OVERWRITES):
                 s3.put_object(Bucket="plain", Key="inline", Body=_body(8000 + number % 100))
                 s3.put_object(Bucket="plain", Key="packed", Body=_body(16_000 + number % 100))
-            _wait_for(server.data_dir, "checkpoints/*.ckpt")
-            _wait_for(server.data_dir, "blobs/packed/moved/*")
+            wait_until(
+                lambda: list(server.data_dir.glob("checkpoints/*.ckpt")), "checkpoints/*.ckpt"
+            )
+            wait_until(
+                lambda: list(server.data_dir.glob("blobs/packed/moved/*")), "blobs/packed/moved/*"
+            )
             create = ["admin", "user", "create", CAROL.user_name]
             create += ["--access-key-id", CAROL.access_key, "--secret-from-stdin"]
             create += ["-c", str(server.config_path)]

@@ -11,34 +11,22 @@ import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
+from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
-    from mypy_boto3_s3 import S3Client
 
 WAIT_S = 30.0
 BODY = bytes(range(256)) * 256
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")
-
-
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
 
 
 def _metrics(server: RucketProcess) -> dict[str, float]:
@@ -56,14 +44,6 @@ def _state(server: RucketProcess, device: Path) -> str:
         if name.startswith("rucket_storage_device_state") and f'"{device}"' in name and value
     ]
     return state
-
-
-def _wait_for(condition: Callable[[], object]) -> None:
-    for _ in range(round(WAIT_S / 0.05)):
-        if condition():
-            return
-        time.sleep(0.05)
-    raise AssertionError("it didn't happen in time")
 
 
 class SmallDevice:
@@ -137,7 +117,7 @@ class _Objects:
     """The objects of a server, all with the same body."""
 
     def __init__(self, server: RucketProcess) -> None:
-        self.s3 = _client(server)
+        self.s3 = s3_client(server, ALICE)
 
     def put(self, name: str) -> None:
         """Twenty more."""
@@ -254,7 +234,7 @@ def test_a_read_only_device_can_be_taken_out(tmp_path: Path, packed_size_bytes_m
             objects = _Objects(server)
             objects.s3.delete_object(Bucket="bucket", Key="first-0")
             objects.put("second")
-            _wait_for(lambda: _state(server, small.path) == "drained")
+            wait_until(lambda: _state(server, small.path) == "drained", timeout_s=WAIT_S)
             assert list(objects.readable()) == ["200"]
 
         small.detach()
@@ -270,7 +250,7 @@ def test_storage_classes_lie_on_their_devices(tmp_path: Path) -> None:
         _small_device(tmp_path) as small,
         _server(tmp_path, small.path, storage_classes=["STANDARD_IA"]) as server,
     ):
-        s3 = _client(server)
+        s3 = s3_client(server, ALICE)
         large = tmp_path / "large"
         s3.create_bucket(Bucket="bucket")
         s3.put_object(Bucket="bucket", Key="hot", Body=BODY)
@@ -291,7 +271,7 @@ def test_storage_classes_lie_on_their_devices(tmp_path: Path) -> None:
             Bucket="bucket", Key="hot", CopySource="bucket/hot", StorageClass="STANDARD_IA"
         )
         assert _on(small.path) == 3
-        _wait_for(lambda: _on(large) == 0)
+        wait_until(lambda: _on(large) == 0, timeout_s=WAIT_S)
         s3.copy_object(
             Bucket="bucket", Key="cold", CopySource="bucket/cold", StorageClass="STANDARD"
         )

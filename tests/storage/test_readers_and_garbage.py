@@ -12,14 +12,14 @@ import time
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-import boto3
 import pytest
-from botocore.config import Config
 
+from tests.support.clients import s3_client
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
     from mypy_boto3_s3 import S3Client
@@ -29,25 +29,6 @@ GARBAGE_INTERVAL_S = 0.5
 COLLECTED_WITHIN_S = 4.0  # several rounds of the collector, were nobody reading
 PART_SIZE_BYTES = 12 * 1024 * 1024
 PARTS = 3
-
-
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
-
-
-def _wait_for(condition: Callable[[], object]) -> None:
-    for _ in range(round(WAIT_S / 0.05)):
-        if condition():
-            return
-        time.sleep(0.05)
-    raise AssertionError("it didn't happen in time")
 
 
 class SlowReader:
@@ -84,7 +65,7 @@ def server(tmp_path: Path) -> Iterator[RucketProcess]:
     server = RucketProcess(tmp_path, {"server": {"workers": 1}})
     server.timers = {"rucket.jobs.garbage.garbage_job.interval_s": GARBAGE_INTERVAL_S}
     with server:
-        _client(server).create_bucket(Bucket="bucket")
+        s3_client(server, ALICE).create_bucket(Bucket="bucket")
         yield server
 
 
@@ -120,11 +101,11 @@ def test_an_object_is_sent_whole_whatever_happens_to_it_meanwhile(server: Rucket
     """One deleted, one overwritten, each in the middle of a slow read of its three parts; garbage
     that is older goes on being removed, and theirs goes when they are through.
     """
-    s3 = _client(server)
+    s3 = s3_client(server, ALICE)
     s3.put_object(Bucket="bucket", Key="old", Body=bytes(100_000))
     deleted, overwritten = _put_parts(s3, "deleted"), _put_parts(s3, "overwritten")
     s3.delete_object(Bucket="bucket", Key="old")
-    _wait_for(lambda: _blob_count(server) == 2 * PARTS)
+    wait_until(lambda: _blob_count(server) == 2 * PARTS, timeout_s=WAIT_S)
     readers = [SlowReader(server, s3, "deleted"), SlowReader(server, s3, "overwritten")]
 
     s3.delete_object(Bucket="bucket", Key="deleted")
@@ -137,12 +118,12 @@ def test_an_object_is_sent_whole_whatever_happens_to_it_meanwhile(server: Rucket
         reader.close()
 
     assert bodies == [deleted, overwritten]
-    _wait_for(lambda: _blob_count(server) == 0)
+    wait_until(lambda: _blob_count(server) == 0, timeout_s=WAIT_S)
 
 
 def test_a_reader_whose_process_was_killed_keeps_nothing(server: RucketProcess) -> None:
     """The kernel gives its lease up for it; so it does for a client that hangs up."""
-    s3 = _client(server)
+    s3 = s3_client(server, ALICE)
     _put_parts(s3, "killed")
     _put_parts(s3, "hung up")
     readers = [SlowReader(server, s3, "killed"), SlowReader(server, s3, "hung up")]
@@ -153,7 +134,7 @@ def test_a_reader_whose_process_was_killed_keeps_nothing(server: RucketProcess) 
     (gateway,) = server.pids("gateway")
     os.kill(gateway, signal.SIGKILL)
 
-    _wait_for(lambda: _blob_count(server) == 0)
+    wait_until(lambda: _blob_count(server) == 0, timeout_s=WAIT_S)
     readers[0].close()
     leases = server.data_dir / "run/leases"
-    _wait_for(lambda: len(list(leases.iterdir())) == 1)
+    wait_until(lambda: len(list(leases.iterdir())) == 1, timeout_s=WAIT_S)

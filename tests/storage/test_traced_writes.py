@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
 from botocore.config import Config
 
+from tests.support.clients import boto_client
 from tests.support.server import ALICE, POLL_INTERVAL_S, RucketProcess
 
 if TYPE_CHECKING:
@@ -109,14 +109,7 @@ def _use(server: RucketProcess, watcher: _Watcher) -> None:
     """Writes of every kind: small, large, in parts, over one another; removes, and their garbage;
     a log that goes on in new segments and is let go of behind checkpoints of the index.
     """
-    client = boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}),
-    )
+    client = boto_client(server, "s3", ALICE, config=Config(s3={"addressing_style": "path"}))
     client.create_bucket(Bucket="bucket")
     for number, size_bytes in enumerate((0, 100, 100_000, 3 * _MIB)):
         client.put_object(Bucket="bucket", Key=f"key{number}", Body=bytes(size_bytes))

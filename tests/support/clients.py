@@ -1,4 +1,4 @@
-"""Creates the boto3 clients of all test suites."""
+"""Creates boto3 clients for the servers under test."""
 
 from __future__ import annotations
 
@@ -26,18 +26,24 @@ SINGLE_ATTEMPT = Config(
 )
 
 
+def boto_client(
+    server: RucketProcess | Target, service: str, credentials: Credentials = ROOT, **options: Any
+) -> Any:
+    """Returns a client of the server. `options` override the arguments of `boto3.client`."""
+    defaults = {
+        "endpoint_url": server.endpoint,
+        "region_name": server.region,
+        "aws_access_key_id": credentials.access_key,
+        "aws_secret_access_key": credentials.secret_key,
+    }
+    return boto3.client(service, **defaults | options)
+
+
 def s3_client(
-    target: Target, credentials: Credentials, config: Config = SINGLE_ATTEMPT
+    target: RucketProcess | Target, credentials: Credentials, config: Config = SINGLE_ATTEMPT
 ) -> S3Client:
-    """A boto3 client of a user."""
-    return boto3.client(
-        "s3",
-        endpoint_url=target.endpoint,
-        region_name=target.region,
-        aws_access_key_id=credentials.access_key,
-        aws_secret_access_key=credentials.secret_key,
-        config=config,
-    )
+    """Returns a user's S3 client, which by default never retries."""
+    return boto_client(target, "s3", credentials, config=config)
 
 
 def remove_bucket(s3: S3Client, bucket: str) -> None:
@@ -57,12 +63,10 @@ def remove_bucket(s3: S3Client, bucket: str) -> None:
 
 
 def client_of(server: RucketProcess, attempts: int = 5) -> Any:
-    """An S3 client of a server."""
-    return boto3.client(
+    """Returns the root user's S3 client, which retries as an application would."""
+    return boto_client(
+        server,
         "s3",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
         region_name="us-east-1",
         config=Config(retries={"total_max_attempts": attempts, "mode": "standard"}),
     )
@@ -78,12 +82,10 @@ def code_of(call: Callable[..., Any], **arguments: Any) -> str:
 
 
 def regional_client(server: RucketProcess, region: str) -> Any:
-    """An S3 client."""
-    return boto3.client(
+    """Returns the root user's S3 client, which signs for `region` and never retries."""
+    return boto_client(
+        server,
         "s3",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
         region_name=region,
         config=Config(retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}),
     )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from tests.support.clients import client_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import WAIT_S_MAX, wait_until
-from tests.support.server import ROOT, RucketProcess, free_port_pair
+from tests.support.server import ROOT, RucketProcess, free_port_pair, start_together
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -67,11 +67,7 @@ class Cluster:
 
     def start(self, stack: ExitStack) -> None:
         """Starts all servers, until `stack` is closed."""
-        for server in self.servers.values():
-            server.spawn()
-            stack.callback(server.kill)
-        for server in self.servers.values():
-            server.wait_ready()
+        start_together(self.servers.values(), stack)
 
     def client(self, name: str, attempts: int = 5) -> Any:
         """An S3 client of one server."""
@@ -83,11 +79,7 @@ class Cluster:
 
     def leader(self, asked: str) -> str:
         """The leader's name, once a node knows one."""
-        deadline = time.perf_counter() + WAIT_S_MAX
-        while not (leader := self.view(asked)["leader"]):
-            assert time.perf_counter() < deadline, f"{asked} knows no leader"
-            time.sleep(0.05)
-        return str(leader)
+        return wait_until(lambda: self.view(asked)["leader"], f"{asked} knows a leader")
 
     def await_stored(self, asked: str, bucket: str, key: str) -> None:
         """Returns once all nodes of an object have their replicas or fragments: a write is answered

@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 from tests.support.clients import regional_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
-from tests.support.server import RucketProcess, free_ports
+from tests.support.server import RucketProcess, free_ports, start_together
 
 if TYPE_CHECKING:
     from contextlib import ExitStack
@@ -47,11 +47,7 @@ class Regions:
 
     def start(self, stack: ExitStack) -> tuple[Any, Any]:
         """Starts both until `stack` is closed; returns a client of each."""
-        for server in self.servers.values():
-            server.spawn()
-            stack.callback(server.kill)
-        for server in self.servers.values():
-            server.wait_ready()
+        start_together(self.servers.values(), stack)
         eu, us = (self.client(name) for name in NAMES)
         return eu, us
 

@@ -17,8 +17,8 @@ import sys
 import time
 import urllib.request
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -38,6 +38,7 @@ LOG_TAIL_LINES = 40
 SERVER_PORTS = range(18_000, 32_000)
 PORTS_REMEMBERED_COUNT = 500  # given to a test that may not have started its server yet
 PROCESS_NAME_LENGTH_MAX = 15  # the kernel cuts off the rest
+QUICK_CHECKPOINTS = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.5}
 
 
 class ServerProcessError(Exception):
@@ -354,6 +355,17 @@ class RucketProcess:
             raise ServerProcessError(f"children outlived the supervisor: {left}{self._tail()}")
 
 
+def start_together(
+    servers: Collection[RucketProcess], stack: ExitStack, ready_timeout_s: float = READY_TIMEOUT_S
+) -> None:
+    """Starts servers that need each other to become ready. Closing `stack` kills them."""
+    for server in servers:
+        server.spawn()
+        stack.callback(server.kill)
+    for server in servers:
+        server.wait_ready(ready_timeout_s)
+
+
 def rucket_command() -> list[str]:
     """The `rucket` command of the environment that runs the tests."""
     return [str(Path(sys.executable).with_name("rucket"))]
@@ -459,6 +471,3 @@ def _is_free(port: int) -> bool:
         unbound.bind((LOOPBACK, port))
         return True
     return False
-
-
-QUICK_CHECKPOINTS = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.5}

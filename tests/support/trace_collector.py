@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.runtime.system import SystemClock
+from tests.support.polling import wait_until
 from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
@@ -54,11 +54,12 @@ class TraceCollector(StubServer):
         self, trace_id: str, are_all: Callable[[list[Span]], object] = bool
     ) -> list[Span]:
         """The spans of a trace, once `are_all` is satisfied."""
-        deadline = time.perf_counter() + WAIT_S_MAX
-        while not are_all(spans := self.of_trace(trace_id)):
-            assert time.perf_counter() < deadline, f"of {trace_id} there is only {spans}"
-            time.sleep(0.02)
-        return spans
+        wait_until(
+            lambda: are_all(self.of_trace(trace_id)),
+            lambda: f"trace {trace_id} has more than {self.of_trace(trace_id)}",
+            WAIT_S_MAX,
+        )
+        return self.of_trace(trace_id)
 
     def take(self, body: bytes) -> None:
         for made in json.loads(body)["resourceSpans"]:

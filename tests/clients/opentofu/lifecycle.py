@@ -8,9 +8,9 @@ import os
 import shutil
 from pathlib import Path
 
-import boto3
 import pytest
 
+from tests.support.clients import boto_client
 from tests.support.server import ROOT, RucketProcess
 from tests.support.terminal import Terminal
 
@@ -43,13 +43,7 @@ def terminal(server, tmp_path):
 
 
 def test_every_iam_resource_is_created_edited_and_destroyed(server, terminal):
-    iam = boto3.client(
-        "iam",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-    )
+    iam = boto_client(server, "iam")
 
     assert "17 added, 0 changed" in terminal.type("tofu apply -auto-approve").out
     terminal.type("tofu plan -detailed-exitcode")

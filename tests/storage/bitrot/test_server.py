@@ -3,46 +3,24 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
+from tests.support.clients import s3_client
 from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
 from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
-    from mypy_boto3_s3 import S3Client
 
 WAIT_S = 30.0
 CYCLE_DAYS = 1 / 86_400  # a second
 BODY = bytes(range(256)) * 4096
 HEADERS_SIZE_BYTES = 4096 + 52 + 8 * 4  # of the segment and its first record
-
-
-def _wait_for(condition: Callable[[], object]) -> None:
-    for _ in range(round(WAIT_S / 0.05)):
-        if condition():
-            return
-        time.sleep(0.05)
-    raise AssertionError("it didn't happen in time")
-
-
-def _client(server: RucketProcess) -> S3Client:
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        region_name=server.region,
-        aws_access_key_id=ALICE.access_key,
-        aws_secret_access_key=ALICE.secret_key,
-        config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}),
-    )
 
 
 def _metric(server: RucketProcess, name: str) -> float:
@@ -76,12 +54,14 @@ def test_a_damaged_blob_is_taken_out_of_reach_and_reported(
     scrub = {"cycle_days": CYCLE_DAYS, "max_bytes_per_s": 1 << 30}
     packed = {"blob_size_bytes_max": blob_size_bytes_max}
     with RucketProcess(tmp_path, {"storage": {"scrub": scrub, "packed": packed}}) as server:
-        s3 = _client(server)
+        s3 = s3_client(server, ALICE)
         s3.create_bucket(Bucket="bucket")
         s3.put_object(Bucket="bucket", Key="damaged", Body=BODY)
         before = set(server.data_dir.glob(f"blobs/{files}"))
         s3.put_object(Bucket="bucket", Key="whole", Body=BODY)
-        _wait_for(lambda: _metric(server, "rucket_scrub_blobs_verified_total") >= 2)
+        wait_until(
+            lambda: _metric(server, "rucket_scrub_blobs_verified_total") >= 2, timeout_s=WAIT_S
+        )
         assert _metric(server, "rucket_scrub_errors_total") == 0
         (path,) = before
         _damage(path, 500_000)
@@ -89,11 +69,14 @@ def test_a_damaged_blob_is_taken_out_of_reach_and_reported(
         with pytest.raises(ClientError, match="InternalError"):
             s3.get_object(Bucket="bucket", Key="damaged", Range="bytes=500000-500010")
         quarantine = server.data_dir / "quarantine"
-        _wait_for(lambda: _metric(server, 'rucket_scrub_errors_total{kind="blob_corrupt"}'))
+        wait_until(
+            lambda: _metric(server, 'rucket_scrub_errors_total{kind="blob_corrupt"}'),
+            timeout_s=WAIT_S,
+        )
         with pytest.raises(ClientError, match="InternalError"):
             s3.get_object(Bucket="bucket", Key="damaged", Range="bytes=0-10")
         assert s3.get_object(Bucket="bucket", Key="whole")["Body"].read() == BODY
-        _wait_for(lambda: _metric(server, "rucket_scrub_last_cycle_completed"))
+        wait_until(lambda: _metric(server, "rucket_scrub_last_cycle_completed"), timeout_s=WAIT_S)
         assert _verify(server.data_dir) == (2, [])
     (kept,) = (found for found in quarantine.iterdir() if not found.suffix)
     report = json.loads(kept.with_suffix(".json").read_text())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import random
-import time
 from collections import Counter
 from typing import TYPE_CHECKING
 
@@ -21,17 +20,17 @@ from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode, Content, Extent
 from rucket.ports.replicas import DiskUsage
-from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.runtime.system import SystemRandom
 from rucket.state.commands import PutObject
 from rucket.state.rows import find_object_with_content
 from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id
+from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, read, running_cluster, write
 from tests.unit.cluster.reencoding import refit
 from tests.unit.fakes import FakeClock
 from tests.unit.state.applied_log import AppliedLog, metadata
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
     from tests.unit.cluster.loopback_cluster import Cluster
@@ -143,13 +142,6 @@ def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count:
         assert read(made.blobs[1], _blob_of(log)) == data
 
 
-def _eventually(is_so: Callable[[], bool]) -> None:
-    deadline_s = SystemClock().monotonic_s() + WAIT_S_MAX
-    while not is_so():
-        assert SystemClock().monotonic_s() < deadline_s, "it never came to be"
-        time.sleep(0.01)
-
-
 def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: Path) -> None:
     """In fragments or copies; more than all its own are not asked for."""
     with running_cluster(tmp_path, 5) as made:
@@ -157,7 +149,7 @@ def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: P
         coded, other = write(made.blobs[0], bytes(MIB)), write(made.blobs[0], bytes(MIB))
         copied = write(made.blobs[0], b"small")
         for pair in ((coded, other), (other, coded), (copied, coded), (coded, copied)):
-            _eventually(lambda pair=pair: fit.is_as_safe(*pair))
+            wait_until(lambda pair=pair: fit.is_as_safe(*pair), timeout_s=WAIT_S_MAX)
 
         own.delete(coded)
         assert not fit.is_as_safe(coded, other)

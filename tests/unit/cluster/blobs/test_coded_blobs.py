@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from typing import TYPE_CHECKING
 
 import pytest
@@ -11,17 +10,16 @@ import pytest
 from rucket.cluster.blobs.census import stored_fragment_number
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.model.errors import CorruptionError, DeviceUnavailableError, WriteQuorumError
-from rucket.runtime.system import SystemClock
 from rucket.store.blobs.blob_ids import coding_of
+from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, Cluster, read, running_cluster, write
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
     from rucket.model.names import BlobId
 
-CLOCK = SystemClock()
 MIB = 1024 * 1024
 
 
@@ -35,13 +33,6 @@ def _data(size_bytes: int) -> bytes:
     return random.Random(size_bytes).randbytes(size_bytes)
 
 
-def _eventually(is_so: Callable[[], bool]) -> None:
-    deadline_s = CLOCK.monotonic_s() + WAIT_S_MAX
-    while not is_so():
-        assert CLOCK.monotonic_s() < deadline_s, "it never came to be"
-        time.sleep(0.01)
-
-
 def _numbers(made: Cluster, blob_id: BlobId) -> list[int | None]:
     return [stored_fragment_number(node.own, blob_id) for node in made.nodes]
 
@@ -49,7 +40,7 @@ def _numbers(made: Cluster, blob_id: BlobId) -> list[int | None]:
 def _spread(made: Cluster, data: bytes) -> BlobId:
     """A blob of which every node has its fragment."""
     blob_id = write(made.blobs[0], data)
-    _eventually(lambda: None not in _numbers(made, blob_id))
+    wait_until(lambda: None not in _numbers(made, blob_id), timeout_s=WAIT_S_MAX)
     return blob_id
 
 
@@ -83,7 +74,10 @@ def test_small_blobs_are_copied(five: Cluster) -> None:
         assert coding_of(blob_id) is None
         held = [len(node.own.list_ids(None, 99)) for node in five.nodes]
         assert read(five.blobs[0], blob_id) == data
-    _eventually(lambda: sum(len(node.own.list_ids(None, 99)) for node in five.nodes) == 60)
+    wait_until(
+        lambda: sum(len(node.own.list_ids(None, 99)) for node in five.nodes) == 60,
+        timeout_s=WAIT_S_MAX,
+    )
     assert all(held)
 
 
@@ -139,7 +133,9 @@ def test_what_is_given_up_or_deleted_leaves_nothing(five: Cluster) -> None:
     blob_id = _spread(five, _data(MIB))
     five.blobs[2].delete(blob_id)
 
-    _eventually(lambda: not any(node.own.list_ids(None, 9) for node in five.nodes))
+    wait_until(
+        lambda: not any(node.own.list_ids(None, 9) for node in five.nodes), timeout_s=WAIT_S_MAX
+    )
 
 
 def test_levels_say_how_many_are_waited_for(tmp_path: Path) -> None:

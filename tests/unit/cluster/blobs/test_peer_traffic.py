@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 import threading
-import time
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -19,24 +18,16 @@ from rucket.net.cluster import link_client
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.reading import ByteSpan, open_content
+from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, members_of, running_cluster, write
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
 MIB = 1024 * 1024
 DATA = random.Random(2).randbytes(3 * MIB)
-
-
-def _eventually(is_so: Callable[[], bool]) -> None:
-    deadline_s = SystemClock().monotonic_s() + WAIT_S_MAX
-    while not is_so():
-        assert SystemClock().monotonic_s() < deadline_s
-        time.sleep(0.01)
 
 
 def _record(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str, calls: list[Any]) -> None:
@@ -63,7 +54,9 @@ def test_a_remote_read_takes_one_request(
 
     with running_cluster(tmp_path) as made:
         blob_id = write(made.blobs[0], DATA)
-        _eventually(lambda: all(node.own.head_of(blob_id, 0) for node in made.nodes))
+        wait_until(
+            lambda: all(node.own.head_of(blob_id, 0) for node in made.nodes), timeout_s=WAIT_S_MAX
+        )
         made.nodes[0].own.delete(blob_id)
         requests: list[object] = []
         _record(monkeypatch, PeerLink, "read", requests)
@@ -79,7 +72,10 @@ def test_a_deletion_reaches_the_holders_and_spares_other_nodes(
     monkeypatch.setattr(ReplicaClient, "is_unhealthy", False)
     with running_cluster(tmp_path, 6, Redundancy(fragments=None)) as made:
         blob_id = write(made.blobs[0], b"data")
-        _eventually(lambda: sum(bool(node.own.head_of(blob_id, 0)) for node in made.nodes) == 3)
+        wait_until(
+            lambda: sum(bool(node.own.head_of(blob_id, 0)) for node in made.nodes) == 3,
+            timeout_s=WAIT_S_MAX,
+        )
         asked: list[ReplicaClient] = []
         _record(monkeypatch, ReplicaClient, "queue_delete", asked)
 
@@ -87,7 +83,10 @@ def test_a_deletion_reaches_the_holders_and_spares_other_nodes(
 
         holders = set(holders_of(made.members[0].map, blob_id))
         assert {client.name for client in asked} == holders - {"node-0"}
-        _eventually(lambda: not any(node.own.head_of(blob_id, 0) for node in made.nodes))
+        wait_until(
+            lambda: not any(node.own.head_of(blob_id, 0) for node in made.nodes),
+            timeout_s=WAIT_S_MAX,
+        )
 
 
 def test_writes_continue_past_a_peer_whose_disk_hangs(

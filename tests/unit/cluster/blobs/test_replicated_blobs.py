@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 import socket
 import threading
-import time
 from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,6 +20,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.file_blobs import FileBlobWriter
 from rucket.store.blobs.packed.packed_blobs import PackedBlobWriter
+from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import (
     HOST,
     WAIT_S_MAX,
@@ -51,13 +51,6 @@ def _data(size_bytes: int) -> bytes:
     return random.Random(size_bytes).randbytes(size_bytes)
 
 
-def _eventually(is_so: Callable[[], bool]) -> None:
-    deadline_s = CLOCK.monotonic_s() + WAIT_S_MAX
-    while not is_so():
-        assert CLOCK.monotonic_s() < deadline_s, "it never came to be"
-        time.sleep(0.01)
-
-
 def _has(node: Node, blob_id: bytes, data: bytes) -> bool:
     with suppress(FileNotFoundError):
         return read(node.own, blob_id) == data
@@ -73,7 +66,7 @@ def test_every_member_gets_a_copy(three: Cluster, size_bytes: int, *, is_sized: 
     blob_id = write(three.blobs[0], data, is_sized=is_sized)
 
     assert sum(_has(node, blob_id, data) for node in three.nodes) >= 2
-    _eventually(lambda: all(_has(node, blob_id, data) for node in three.nodes))
+    wait_until(lambda: all(_has(node, blob_id, data) for node in three.nodes), timeout_s=WAIT_S_MAX)
 
 
 @pytest.mark.parametrize("size_bytes", [300_000, MIB, 3 * MIB])
@@ -99,7 +92,7 @@ def test_a_blob_is_on_its_way_to_others_before_it_is_written_here(
     blob_id = write(three.blobs[0], data)
 
     assert events[:2] == ["sent", "sent"]
-    _eventually(lambda: all(_has(node, blob_id, data) for node in three.nodes))
+    wait_until(lambda: all(_has(node, blob_id, data) for node in three.nodes), timeout_s=WAIT_S_MAX)
 
 
 def test_small_blobs_go_together(three: Cluster) -> None:
@@ -109,14 +102,17 @@ def test_small_blobs_go_together(three: Cluster) -> None:
     blob_ids = three.blobs[1].store_all("STANDARD", bodies)
 
     for blob_id, data in zip(blob_ids, bodies, strict=True):
-        _eventually(lambda i=blob_id, d=data: all(_has(node, i, d) for node in three.nodes))
+        wait_until(
+            lambda i=blob_id, d=data: all(_has(node, i, d) for node in three.nodes),
+            timeout_s=WAIT_S_MAX,
+        )
 
 
 def test_a_cluster_bears_the_loss_of_one_node(three: Cluster) -> None:
     """It reads what that one has written, and writes."""
     data = _data(3 * MIB)
     before = write(three.blobs[0], data)
-    _eventually(lambda: all(_has(node, before, data) for node in three.nodes))
+    wait_until(lambda: all(_has(node, before, data) for node in three.nodes), timeout_s=WAIT_S_MAX)
     three.nodes[0].stop()
 
     during = write(three.blobs[1], data)
@@ -145,7 +141,7 @@ def test_who_lacks_a_blob_reads_that_of_another(three: Cluster) -> None:
     """Where it is missing, and where it is damaged from some place on."""
     data = _data(9 * MIB + 1)
     blob_id = write(three.blobs[0], data)
-    _eventually(lambda: all(_has(node, blob_id, data) for node in three.nodes))
+    wait_until(lambda: all(_has(node, blob_id, data) for node in three.nodes), timeout_s=WAIT_S_MAX)
     three.nodes[0].own.delete(blob_id)
     with Path(three.nodes[1].files.path(blob_id)).open("r+b") as file:
         file.seek(5 * MIB)
@@ -169,12 +165,17 @@ def test_missing_is_what_all_lack(three: Cluster) -> None:
 def test_a_deleted_blob_goes_everywhere(three: Cluster) -> None:
     """So that its room is free on every node."""
     blob_ids = [*three.blobs[0].store_all("STANDARD", [b"a", b"b"]), write(three.blobs[0], b"c")]
-    _eventually(lambda: all(len(node.own.list_ids(None, 9)) == 3 for node in three.nodes))
+    wait_until(
+        lambda: all(len(node.own.list_ids(None, 9)) == 3 for node in three.nodes),
+        timeout_s=WAIT_S_MAX,
+    )
 
     for blob_id in blob_ids:
         three.blobs[2].delete(blob_id)
 
-    _eventually(lambda: not any(node.own.list_ids(None, 9) for node in three.nodes))
+    wait_until(
+        lambda: not any(node.own.list_ids(None, 9) for node in three.nodes), timeout_s=WAIT_S_MAX
+    )
 
 
 def test_an_aborted_blob_leaves_nothing(three: Cluster) -> None:
@@ -185,7 +186,9 @@ def test_an_aborted_blob_leaves_nothing(three: Cluster) -> None:
 
     blob_id = write(three.blobs[0], b"next")
 
-    _eventually(lambda: all(_has(node, blob_id, b"next") for node in three.nodes))
+    wait_until(
+        lambda: all(_has(node, blob_id, b"next") for node in three.nodes), timeout_s=WAIT_S_MAX
+    )
     assert all(len(node.own.list_ids(None, 9)) == 1 for node in three.nodes)
 
 
@@ -216,7 +219,7 @@ def test_a_member_that_hangs_costs_one_short_wait(three: Cluster, *, shakes_hand
         try:
             blob_ids = [write(blobs, data)]
             first_s = CLOCK.monotonic_s() - began_s
-            _eventually(lambda: clients[0].is_unreachable)
+            wait_until(lambda: clients[0].is_unreachable, timeout_s=WAIT_S_MAX)
             node.own.delete(blob_ids[0])
             assert read(blobs, blob_ids[0]) == data
             blobs.store_all("STANDARD", [b"small"])

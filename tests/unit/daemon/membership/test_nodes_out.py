@@ -23,6 +23,7 @@ from rucket.service.admin.cluster_administration import announce_maintenance
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode
 from rucket.state.rows import cluster_nodes
+from tests.support.polling import wait_until_async
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
 
 if TYPE_CHECKING:
@@ -91,9 +92,7 @@ async def _out(
 async def _await_rounds(region: _Region) -> None:
     """Returns once a whole round of the watch has run."""
     wanted = region.view_count + 2
-    async with asyncio.timeout(60):
-        while region.view_count < wanted:
-            await asyncio.sleep(0.005)
+    await wait_until_async(lambda: region.view_count >= wanted)
 
 
 @pytest.fixture(autouse=True)

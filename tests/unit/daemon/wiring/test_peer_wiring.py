@@ -16,12 +16,12 @@ from rucket.model.health import Health
 from rucket.model.link_messages import LINK_VERSION
 from rucket.runtime.system import SystemClock
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
+from tests.support.polling import wait_until_async
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, write
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
 from tests.unit.daemon.wiring.prepared_nodes import free_pairs, prepared_node
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
     from rucket.daemon.wiring.build import GatewayParts
@@ -36,13 +36,6 @@ def _close(parts: GatewayParts) -> None:
     parts.devices.close()
     parts.tasks.close()
     parts.index.close()
-
-
-async def _eventually(is_so: Callable[[], bool]) -> None:
-    deadline_s = SystemClock().monotonic_s() + WAIT_S_MAX
-    while not is_so():
-        assert SystemClock().monotonic_s() < deadline_s
-        await asyncio.sleep(0.01)
 
 
 async def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> None:
@@ -79,11 +72,15 @@ async def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> 
     )
     gateway = build_gateway(settings, stamps)
     clients = gateway.cluster.members.peers
-    await _eventually(lambda: all(client._reported for client in clients))
+    await wait_until_async(
+        lambda: all(client._reported for client in clients), timeout_s=WAIT_S_MAX
+    )
     assert not any(client.is_unreachable for client in clients), "nobody has contacted the peers"
 
     maintenance = build_maintenance(settings, stamps)
-    await _eventually(lambda: all(client.is_unreachable for client in clients))
+    await wait_until_async(
+        lambda: all(client.is_unreachable for client in clients), timeout_s=WAIT_S_MAX
+    )
 
     report = peer_health_file(settings.storage.directory).read()
     assert report == dict.fromkeys("bc", Health.FAILED)

@@ -22,6 +22,7 @@ from rucket.net.cluster.member_sockets import (
 )
 from rucket.ports.transport import MESSAGE_SIZE_BYTES_MAX, Connection, ConnectionLostError
 from rucket.runtime.system import SystemClock
+from tests.support.polling import wait_until_async
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
@@ -56,8 +57,7 @@ class _Region:
         return listener
 
     async def until_refused(self, reason: str) -> None:
-        while reason not in self.refused_reasons:
-            await asyncio.sleep(0.005)
+        await wait_until_async(lambda: reason in self.refused_reasons, reason)
 
     async def open_tls(self, name: str, *sent: bytes) -> asyncio.StreamWriter:
         """What a member with a defect could send."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
@@ -16,6 +15,7 @@ from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.net.http_client import HttpClient
 from rucket.runtime.system import SystemClock
+from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, Node, ServiceLoop
 
 if TYPE_CHECKING:
@@ -65,14 +65,9 @@ class _Process:
             self.watch.check()
 
     def check_until(self, is_so: Callable[[], bool]) -> None:
-        _eventually(lambda: bool(self.watch.check()) and is_so())
-
-
-def _eventually(is_so: Callable[[], bool]) -> None:
-    deadline_s = SystemClock().monotonic_s() + WAIT_S_MAX
-    while not is_so():
-        assert SystemClock().monotonic_s() < deadline_s
-        time.sleep(0.01)
+        wait_until(
+            lambda: bool(self.watch.check()) and is_so(), timeout_s=WAIT_S_MAX, pause_s_max=0.01
+        )
 
 
 @pytest.fixture
@@ -118,7 +113,7 @@ def test_the_threads_of_a_process_do_not_grow_with_its_peers(
         new = set(threading.enumerate()) - before
         return {each.name for each in new if not each.name.startswith("blocking")}
 
-    _eventually(lambda: names() <= {"peer-watch", "links"})
+    wait_until(lambda: names() <= {"peer-watch", "links"}, timeout_s=WAIT_S_MAX)
     assert sum(each.name == "links" for each in set(threading.enumerate()) - before) <= 1
 
 

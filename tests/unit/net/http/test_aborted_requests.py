@@ -12,6 +12,7 @@ import pytest
 from rucket.net.http.request_body import SMALL_BUFFER_BYTES
 from rucket.ports.asgi import ClientGoneError
 from rucket.service.upload_memory import UploadMemory
+from tests.support.polling import wait_until_async
 from tests.unit.net.http.serving import HOST, MIB, WAIT_S_MAX, Peer, Served, put, reply, serve
 
 if TYPE_CHECKING:
@@ -34,9 +35,9 @@ def reset(peer: Peer) -> None:
 
 async def until_no_connection(served: Served) -> None:
     """Waits until the server has forgotten all."""
-    async with asyncio.timeout(WAIT_S_MAX):
-        while served.server._connections or _serving_tasks():
-            await asyncio.sleep(0.005)
+    await wait_until_async(
+        lambda: not (served.server._connections or _serving_tasks()), timeout_s=WAIT_S_MAX
+    )
 
 
 def _serving_tasks() -> list[asyncio.Task[object]]:

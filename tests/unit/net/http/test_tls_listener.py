@@ -20,6 +20,7 @@ from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.runtime.system import SystemClock
 from rucket.service.upload_memory import UploadMemory
 from tests.support.certificates import write_certificate
+from tests.support.polling import wait_until_async
 from tests.unit.net.http.serving import (
     HOST,
     MIB,
@@ -87,9 +88,7 @@ def silent_clients(served: Served, count: int) -> Iterator[list[socket.socket]]:
 
 async def until_counted(served: Served, count: int) -> None:
     """Waits until there are so many connections."""
-    async with asyncio.timeout(WAIT_S_MAX):
-        while len(served.server._connections) != count:
-            await asyncio.sleep(0.005)
+    await wait_until_async(lambda: len(served.server._connections) == count, timeout_s=WAIT_S_MAX)
 
 
 async def until_ended(client: socket.socket) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
 import pytest
@@ -25,6 +24,7 @@ from rucket.store.blobs.deferred_sync import DeferredSync
 from rucket.store.blobs.packed.segment_format import RecordHeader, encode_record_header
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from tests.simulator.breakable_disk import BreakableDisk, Fault
+from tests.support.polling import wait_until
 from tests.unit.fakes import FakeRandom
 from tests.unit.store.blobs.packed.packed_device import (
     SEGMENT_SIZE_BYTES,
@@ -363,8 +363,9 @@ def test_a_spare_segment_is_made_when_a_device_that_was_gone_is_back(tmp_path: P
 
 
 def _wait_for_spare(device: PackedDevice) -> None:
-    for _ in range(10_000):
-        if not device.blobs.writer._is_creating_spare:
-            return
-        time.sleep(0.001)
-    raise AssertionError("the thread that makes a spare segment is gone")
+    wait_until(
+        lambda: not device.blobs.writer._is_creating_spare,
+        "the spare segment is created",
+        timeout_s=10,
+        pause_s_max=0.001,
+    )

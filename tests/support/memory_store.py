@@ -57,7 +57,7 @@ class _Request(BaseHTTPRequestHandler):
         if not self.server.intercept(self):
             self._handle_object(self.server.objects)
 
-    do_PUT = do_HEAD = do_DELETE = do_POST = do_GET  # noqa: N815
+    do_PUT = do_HEAD = do_DELETE = do_POST = do_GET
 
     def _handle_bucket(self, query):
         if query.keys() & {"versions", "versioning"}:

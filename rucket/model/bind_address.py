@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from dataclasses import dataclass
+from functools import lru_cache
 
 PORT_MAX = 65535
 
@@ -72,6 +73,7 @@ def parse_host(text: str) -> str:
         ) from None
 
 
+@lru_cache(maxsize=1024)  # Each process parses the address of every node once per second.
 def parse_bind_address(text: str) -> BindAddress:
     """Parses ``HOST:PORT`` or ``[IPV6]:PORT``.
 

@@ -103,6 +103,11 @@ class RaftNode:
         return self._guard.has_leader_contact()
 
     @property
+    def has_recent_leader_contact(self) -> bool:
+        """See `Guard.has_recent_leader_contact`."""
+        return self._guard.has_recent_leader_contact()
+
+    @property
     def has_applied_current_term(self) -> bool:
         """Whether this node has applied an entry from the current term.
 

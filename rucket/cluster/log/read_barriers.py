@@ -44,6 +44,11 @@ class ReadBarriers:
         self._unrequested.append(promise)
         return promise
 
+    @property
+    def has_queued_reads(self) -> bool:
+        """Whether any reader needs a request that has not been sent yet."""
+        return bool(self._unrequested)
+
     def start_request_if_due(self, now_s: float) -> bool:
         """Returns whether a request must be sent now. If so, `number` identifies the request."""
         has_timed_out = now_s - self._requested_s > RESPONSE_S_MAX

@@ -62,6 +62,7 @@ from rucket.cluster.log.links import LinkHandler, Links, node_of
 from rucket.cluster.log.proposals import PROPOSAL_TIMEOUT_S, AcceptedProposals, Proposals
 from rucket.cluster.log.raft_log_storage import RaftLogStorage
 from rucket.cluster.log.read_barriers import ReadBarriers
+from rucket.cluster.log.ticker import Ticker
 from rucket.cluster.log.voter_changes import VoterReconciler
 from rucket.cluster.log.voters import majority_lost_error, target_voter_count
 from rucket.model.errors import (
@@ -91,7 +92,6 @@ if TYPE_CHECKING:
 PENDING_EVENTS_MAX: Final = 10_000
 """When this many messages are unprocessed, peers are disconnected and must retry."""
 
-_TICK_S: Final = 0.03
 _BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _BATCH_COUNT_MAX: Final = 4096
 _PIPELINED_COUNT_MIN: Final = 64
@@ -174,6 +174,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._commands, self._ports = CommittedCommands(ports.commands), ports
         self._tasks, self._clock = ports.tasks, ports.clock
         self._timing = timing or Timing()
+        self._ticker = Ticker(ports.tasks, ports.clock, self._timing, self._wake)
         self._storage = RaftLogStorage(
             ports.disk,
             ports.raft_log_directory,
@@ -296,7 +297,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._leader_contact_s = self._clock.monotonic_s()
         await self._storage.write()  # Persist the consensus name before peers learn it.
         await self._links.start()
-        self._tasks.spawn_essential(self._tick(), "consensus-clock")
+        self._ticker.start()
         self._tasks.spawn_essential(self._storage.save_periodically(), "region-memory")
         while True:
             if self._wakeup is None:
@@ -619,10 +620,15 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._links.send(name, self._raft_log.term, message)
 
     # --- Steps
-    async def _tick(self) -> NoReturn:
-        while True:
-            await self._tasks.sleep(_TICK_S)
-            self._wake()
+    def _adapt_ticks(self, member: RaftNode) -> None:
+        raft_log = self._raft_log
+        self._ticker.adapt(
+            (raft_log.term, member.applied, self._commands.last, len(self._reachable)),
+            is_waiting=raft_log.last_index > member.applied
+            or self._barriers.has_queued_reads
+            or not member.has_recent_leader_contact,
+            is_leader=member.is_leader,
+        )
 
     def _wake(self) -> None:
         if self._wakeup is None:
@@ -684,6 +690,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._voter_reconciler.reconcile(
                 member, self._reachable, self._learners.positions, self._handshakes, self._nodes
             )
+        self._adapt_ticks(member)
         await self._storage.compact(member.applied, self._commands.log.synced_sequence_number)
 
     async def _handle_divergence(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
 from typing_extensions import override
@@ -16,7 +17,7 @@ from rucket.wire.s3.protocol.request_observer import RequestObserver
 if TYPE_CHECKING:
     from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
     from rucket.ports.clock import Clock
-    from rucket.ports.tasks import Tasks
+    from rucket.ports.tasks import Promise, Tasks
     from rucket.wire.s3.protocol.request_observer import RequestReport
 
 QUIET_OPERATIONS = frozenset({"Health"})
@@ -44,10 +45,14 @@ class RequestRecorder(RequestObserver):
         self._bucket_logs = bucket_logs
         self._auth_failures = AuthFailureLog()
         self._reports: list[RequestReport] = []
+        self._next_request: Promise[None] | None = None
 
     @override
     def finished(self, report: RequestReport) -> None:
         self._reports.append(report)
+        if self._next_request is not None:
+            self._next_request.set_result(None)
+            self._next_request = None
         if len(self._reports) >= _BATCH_SIZE:
             self._record()
 
@@ -80,6 +85,10 @@ class RequestRecorder(RequestObserver):
         folded_s = self._clock.monotonic_s()
         while True:
             await tasks.sleep(FLUSH_INTERVAL_S)
+            if (next_request := self._next_request) is not None:
+                with suppress(TimeoutError):  # Metrics and spool files need occasional flushes.
+                    await tasks.within(FOLD_INTERVAL_S - FLUSH_INTERVAL_S, next_request)
+            self._next_request = tasks.promise()
             self._record()
             if self._clock.monotonic_s() - folded_s >= FOLD_INTERVAL_S:
                 folded_s = self._clock.monotonic_s()

@@ -108,7 +108,6 @@ class HttpServer:
             sock.settimeout(0)
             address = sock.getsockname()
             self._listener = HandshakeListener(self, tls, sock, proxies, self.connection_type)
-        self._poll()
         return address[0], address[1]
 
     def set_tls_context(self, tls: ssl.SSLContext) -> None:
@@ -154,6 +153,9 @@ class HttpServer:
         ):
             return False
         self._connections[connection] = None
+        if self._timer is None:
+            self.date.refresh()
+            self._timer = asyncio.get_running_loop().call_later(CHECK_INTERVAL_S, self._poll)
         if count >= self.limits.connection_count_max:
             self._over_limit[connection] = None
         return True
@@ -190,4 +192,4 @@ class HttpServer:
         self.date.refresh()
         for connection in list(self._connections):
             connection.check(now_s)
-        self._timer = loop.call_later(CHECK_INTERVAL_S, self._poll)
+        self._timer = loop.call_later(CHECK_INTERVAL_S, self._poll) if self._connections else None

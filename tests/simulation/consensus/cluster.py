@@ -398,6 +398,8 @@ class Node:
         cluster, random = self.cluster, self.cluster.scheduler.random_stream(f"{self.name}{number}")
         while True:
             await tasks.sleep(random.random() * cluster.pause_s)
+            if not cluster.has_bucket:  # A write could be ordered before the bucket's creation.
+                continue
             key, name = random.choice(_KEYS), f"{self.name}{number}"
             operation = Operation(name, key, Kind.READ, (None,), cluster.scheduler.now_s)
             writes = random.random() < 0.5
@@ -469,6 +471,7 @@ class Cluster:
         self.counts: Counter[str] = Counter()
         self.failure: Exception | None = None
         self.last_answers = dict.fromkeys(NODES, 0.0)
+        self.has_bucket = False
         self.pause_s = self.random.choice((0.02, 0.1, 0.3))
         self._agreement = LogAgreement()
         self.barrier: Callable[[Store], Awaitable[None]] = lambda store: store.read_barrier()
@@ -531,6 +534,7 @@ class Cluster:
 
             store.submit(encode_command(command), done)
             await tasks.sleep(0.3)
+        self.has_bucket = True
 
     def _mishap(self) -> None:
         node = self.nodes[self.random.choice(list(self.nodes))]

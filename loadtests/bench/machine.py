@@ -16,7 +16,7 @@ import psutil
 GIB = 1024**3
 UNKNOWN = "unknown"
 DIRTY = "-dirty"
-REPOSITORY = Path(__file__).parents[2]
+PACKAGE = Path(__file__).parent
 PR_SET_CHILD_SUBREAPER = 36
 
 
@@ -70,10 +70,10 @@ def describe_machine(data_dir: Path, programs: Mapping[str, Path]) -> dict[str, 
     }
 
 
-def commit(repository: Path = REPOSITORY) -> str:
+def commit(folder: Path = PACKAGE) -> str:
     """Return the commit, followed by `-dirty` if a file other than Markdown is new or changed."""
-    git = ("git", "-C", str(repository))
-    changes = _output(*git, "status", "--porcelain", "--untracked-files=normal", "--", ":!*.md")
+    git = ("git", "-C", str(folder))
+    changes = _output(*git, "status", "--porcelain", "--untracked-files=normal", ":/", ":/!*.md")
     return _output(*git, "rev-parse", "--short=8", "HEAD") + (DIRTY if changes else "")
 
 

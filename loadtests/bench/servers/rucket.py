@@ -3,7 +3,6 @@
 import os
 import re
 import secrets
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -24,6 +23,7 @@ from loadtests.bench.servers.deployment import (
 from rucket_platform.clients.admin import AdminClient, MemberRecord
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.installation import scripts_directory
 from rucket_platform.settings_file.server_config import ServerSettings, render
 from rucket_platform.substrates.ports import find_free, find_free_pairs
 from rucket_platform.topology import SettingValue
@@ -72,7 +72,7 @@ class Rucket(Deployment):
         self.names = [f"node-{number + 1}" for number in range(node_count)]
         peers = [f"{node}={LOOPBACK}:{ports[node_count + n]}" for n, node in enumerate(self.names)]
         cluster_secret = secrets.token_hex(32)
-        executable = program.absolute() if program else Path(sys.executable).with_name("rucket")
+        executable = program.absolute() if program else scripts_directory() / "rucket"
         servers = []
         for number, home in enumerate(homes):
             if node_count > 1:

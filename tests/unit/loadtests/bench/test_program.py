@@ -23,10 +23,11 @@ def test_new_code_is_uncommitted_but_a_rewritten_page_is_not(tmp_path):
     subprocess.run([*git, "init", "-q"], check=True)
     subprocess.run([*git, "commit", "-qm", "a", "--allow-empty", "--no-gpg-sign"], check=True)
     (tmp_path / "page.md").touch()
-    clean = commit(tmp_path)
+    (tmp_path / "package").mkdir()
+    clean = commit(tmp_path / "package")
     (tmp_path / "code.py").touch()
 
-    assert commit(tmp_path) == f"{clean}-dirty"
+    assert commit(tmp_path / "package") == f"{clean}-dirty"
 
 
 def test_a_report_keeps_the_exit_code_of_a_gate_and_omits_credentials(tmp_path):

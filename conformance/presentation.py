@@ -41,6 +41,7 @@ _LOGS_SHOWN = 60
 _CAUSE_TITLES = {
     "wrong": "Wrong: the suite expected another response",
     "not supported": "Not supported: the server said that it lacks the feature",
+    "disputed": "Disputed: the test expects behaviour that differs from AWS",
     "not run": "Not run",
 }
 
@@ -58,7 +59,7 @@ def score_lines(run: Run) -> list[str]:
 def breakdown(run: Run) -> str:
     """Count the tests of each category, and the cleanup failures."""
     counts = Counter(result.category for result in run.results)
-    categories = ("passed", "not supported", "wrong", "not run")
+    categories = ("passed", "not supported", "wrong", "disputed", "not run")
     text = ", ".join(f"{counts[category]} {category}" for category in categories)
     if unclean := sum(bool(result.cleanup) for result in run.results):
         text += f". The suite's own cleanup failed after {unclean} of the tests"

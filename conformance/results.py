@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from conformance.errors import ResultsError
-from conformance.selection import ListedTest, Selection
+from conformance.selection import ListedTest, Selection, disputed_tests
 from rucket_platform.errors import UnreadableFile
 from rucket_platform.reports.content import Outcome
 from rucket_platform.settings_file.text_file import read_text
@@ -26,6 +26,7 @@ _CAUSE_LENGTH_MAX = 160
 _CLIENT_ERROR = re.compile(r"An error occurred \(([^)]*)\) when calling the (\w+) operation")
 _TIMEOUT = re.compile(r"Timeout \(>([\d.]+)s\)")
 _STATUS = re.compile(r"^(?:AssertionError: )?assert (\d{3}) == (\d{3})$")
+_REFUSAL = re.compile(r"^E .* operation: .*(unsupported|not support)", re.MULTILINE | re.IGNORECASE)
 _NOT_RAISED = "ClientError not raised"
 _RAISED = re.compile(r"^E\s+(.*)$", re.MULTILINE)
 
@@ -59,12 +60,14 @@ class Result:
 
     @property
     def category(self) -> str:
-        """`passed`, `wrong`, `not run`, or `not supported` if the server said so."""
+        """`passed`, `wrong`, `disputed`, `not run`, or `not supported` if the server said so."""
         if self.outcome is not Outcome.FAILED:
             return "passed" if self.has_passed else _NOT_RUN
+        if self.node_id in disputed_tests():
+            return "disputed"
         returned = self.cause.partition(" instead of ")[0]
         refused = any(map(is_not_supported, re.findall(r"\w+", returned)))
-        return Support.NOT_SUPPORTED if refused else Support.WRONG
+        return Support.NOT_SUPPORTED if refused or _REFUSAL.search(self.detail) else Support.WRONG
 
 
 @dataclass(frozen=True, slots=True)

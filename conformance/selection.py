@@ -16,6 +16,7 @@ lists/classification.csv (id, cls, sub, needs, reason, markers) assigns each tes
 from __future__ import annotations
 
 import csv
+import tomllib
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache
@@ -100,6 +101,19 @@ def listed_tests() -> tuple[ListedTest, ...]:
             row["reason"],
         )
         for row in csv.DictReader(text.splitlines())
+    )
+
+
+@cache
+def disputed_tests() -> frozenset[str]:
+    """Return the tests that contradict AWS, according to the packaged lists of known failures."""
+    folder = files("conformance") / "expectations"
+    return frozenset(
+        test
+        for name in ("d1.toml", "iam.toml")
+        for group in tomllib.loads((folder / name).read_text(encoding="utf-8"))["known"]
+        if "AWS" in group["cause"]
+        for test in group["tests"]
     )
 
 

@@ -24,19 +24,22 @@ class SeaweedFs(Deployment):
     def __init__(self, folder: Path, *, program: Path, name: str = "SeaweedFS") -> None:
         (home,), ports = create_homes(folder, 1), find_free(LOOPBACK, len(PORT_FLAGS))
         endpoint = Endpoint(name, LOOPBACK, ports[0], "bench", secrets.token_hex(16))
+        # Without an account, ListBuckets and ACLs would name different owners.
+        account = {"id": "bench", "displayName": "bench"}
         identity = {
             "name": "bench",
+            "account": account,
             "credentials": [{"accessKey": endpoint.access_key, "secretKey": endpoint.secret_key}],
             "actions": ["Admin", "Read", "List", "Tagging", "Write"],
         }
-        (home / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        settings = {"identities": [identity, {"name": "anonymous"}], "accounts": [account]}
+        (home / "s3.json").write_text(json.dumps(settings))
         (home / "data").mkdir()
         command = [
             *(str(program.absolute()), "-logtostderr", "server", f"-dir={home}/data"),
             *(f"-ip={LOOPBACK}", f"-ip.bind={LOOPBACK}", "-master.telemetry=false"),
             *("-master.peers=none", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"),
             *("-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"),
-            "-s3.allowDeleteBucketNotEmpty=false",
             # Every bucket takes several volumes, so the default limit allows only one bucket.
             *("-volume.max=2000", "-master.volumeSizeLimitMB=256"),
             *(f"{flag}={port}" for flag, port in zip(PORT_FLAGS, ports, strict=True)),

@@ -73,6 +73,7 @@ def test_an_empty_selection_is_refused(tmp_path, capsys):
     [
         ("E An error occurred (NotImplemented) when calling the X operation", "not supported"),
         ("E An error occurred (AccessDenied) when calling the X operation", "wrong"),
+        ("E An error occurred (Bad) when calling the X operation: Unsupported", "not supported"),
         (">   assert status == 400\nE   assert 501 == 400", "not supported"),
         (">   assert 400 == status\nE   assert 400 == 501", "not supported"),
         (">   assert status == 501\nE   assert 200 == 501", "wrong"),
@@ -80,6 +81,11 @@ def test_an_empty_selection_is_refused(tmp_path, capsys):
 )
 def test_only_a_refusal_counts_as_not_supported(detail, category):
     assert Result("f::t", Outcome.FAILED, 0, cause_of(detail)).category == category
+
+
+def test_a_server_is_not_wrong_where_the_suite_contradicts_aws():
+    name = "s3tests/functional/test_s3.py::test_list_buckets_anonymous"
+    assert Result(name, Outcome.FAILED, 0, "ListBuckets: AccessDenied").category == "disputed"
 
 
 def test_the_suite_cannot_delete_the_roles_of_a_single_account():

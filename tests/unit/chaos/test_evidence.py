@@ -1,0 +1,121 @@
+"""A chaos run passes only on evidence, and its figures mean what they say."""
+
+import gzip
+import json
+import math
+from dataclasses import replace
+
+import pytest
+
+from chaos.convergence import Convergence
+from chaos.drills import DRILLS
+from chaos.errors import ChaosError
+from chaos.execution import RunResult
+from chaos.history_file import history_file
+from chaos.objectives import rto_s
+from chaos.presentation import overall_verdict
+from chaos.scenario import Event
+from chaos.scenarios import SCENARIOS
+from chaos.server_stage import external_stage
+from chaos.verdicts import evaluate, verdict_of
+from chaos.workload import ClientRecords
+from rucket_platform.histories.availability import Attempt
+from rucket_platform.histories.history import Kind, OperationOutcome
+from rucket_platform.histories.versions import VersionWrite
+from rucket_platform.targets.target import Account, Target
+from tests.support.stub_server import StubHandler, StubServer
+
+KILL_ALL = next(scenario for scenario in SCENARIOS if scenario.name == "kill-all")
+KILLS = (Event("kill", 5, 6, 7), Event("kill", 11, 12, 13))
+OUTAGE = Event("lost", 5, 15, 16, active_s=5.5)
+
+
+def verdicts(records, scenario=KILL_ALL, events=KILLS):
+    return {verdict.guarantee: verdict for verdict in evaluate(scenario, records, events)}
+
+
+def test_the_time_between_faults_does_not_count_as_a_fault():
+    attempts = [Attempt("GetObject", s, s + 0.1, "Down" * (s in {5, 6, 11, 12})) for s in range(20)]
+    observed = verdicts(ClientRecords(attempts=attempts))["availability"].observed
+    assert observed == "100.0% without faults, 0.0% during faults"
+
+
+def test_checks_without_observations_fail():
+    records = ClientRecords()
+    assert not verdicts(records)["listings"].passed
+    assert not verdicts(records)["durability"].passed
+    write = records.history.start("writer", "k/00", Kind.WRITE, "w/1", 1)
+    write.ended_s, write.outcome = 2, OperationOutcome.DONE
+    assert not verdicts(records)["durability"].passed
+    records.history.read("reader", "k/00", ("w/1",), 3, 4)
+    assert verdicts(records)["durability"].passed
+    records.final_values = {"node": {}}
+    assert "after the faults" in verdicts(records)["durability"].problems[0]
+
+
+@pytest.mark.parametrize(
+    ("attempts", "expected_s"),
+    [
+        ([("PutObject", 5, 6, "Reset"), ("PutObject", 6, 7)], 2),
+        ([("PutObject", 4.9, 5.1), ("PutObject", 5.2, 9), ("PutObject", 6, 7)], 4),
+        ([("PutObject", 4.9, 5.1), ("PutObject", 5.6, 17)], math.inf),
+        ([("GetObject", 6, 7)], math.inf),
+        ([("PutObject", 6, 7), ("PutObject", 10, 16, "Timeout")], math.inf),
+    ],
+    ids=["errors", "stall", "hang", "no writes", "late timeout"],
+)
+def test_the_rto_lasts_until_writes_succeed_again(attempts, expected_s):
+    assert rto_s([Attempt(*fields) for fields in attempts], OUTAGE) == expected_s
+
+
+@pytest.mark.parametrize(("oldest_s", "has_held"), [(6, True), (14, False)])
+def test_a_partition_must_hold_back_writes(oldest_s, has_held):
+    writes = [VersionWrite("k", "v", "w", at_s, at_s) for at_s in (oldest_s, 15)]
+    records = ClientRecords(convergence=Convergence(0, 1), lost_writes=writes)
+    verdict = verdicts(records, DRILLS["regions-cut"], [OUTAGE])["a partition"]
+    assert (verdict.passed, verdict.figures["rpo_s"]) == (has_held, 15 - oldest_s)
+
+
+@pytest.mark.parametrize(
+    ("words", "strict", "lenient"),
+    [
+        ("pass", 0, 0),
+        ("pass skip", 2, 0),
+        ("skip", 2, 2),
+        ("pass error", 2, 2),
+        ("fail skip", 1, 1),
+    ],
+)
+def test_scenarios_that_did_not_run_prevent_a_pass(words, strict, lenient):
+    skipped = RunResult(KILL_ALL, 1, skipped="reason")
+    kinds = {
+        "pass": RunResult(KILL_ALL, 1, (verdict_of("check", [], ""),)),
+        "fail": RunResult(KILL_ALL, 1, (verdict_of("check", ["problem"], ""),)),
+        "skip": skipped,
+        "error": replace(skipped, is_error=True),
+    }
+    results = [kinds[word] for word in words.split()]
+    assert overall_verdict(results).exit_code == strict
+    assert overall_verdict(results, allow_skips=True).exit_code == lenient
+
+
+def test_a_command_that_does_not_control_the_server_is_refused(tmp_path):
+    class Running(StubHandler):
+        def do_GET(self):
+            self.respond(200, b"<ListAllMyBucketsResult/>")
+
+    with StubServer(Running) as server:
+        target = Target("store", (server.url,), "eu", (Account("main", "key", "secret"),))
+        with (
+            pytest.raises(ChaosError, match="responds although --command is not running"),
+            external_stage(target, "sleep 60", tmp_path),
+        ):
+            pass
+
+
+def test_the_history_includes_writes_with_an_unknown_outcome():
+    records = ClientRecords(attempts=[Attempt("PutObject", 1, 7, "Timeout")])
+    records.history.start("writer", "k/00", Kind.WRITE, "w/1", 1)
+    lines = list(map(json.loads, gzip.decompress(history_file(records, [OUTAGE])).splitlines()))
+    assert [line["type"] for line in lines] == ["fault", "request", "operation", "final"]
+    assert (lines[2]["outcome"], lines[2]["ended_s"]) == ("unknown", None)

@@ -99,16 +99,20 @@ def guarded(region: BreakableRegion, repair_command: str) -> Iterator[Guard]:
         guard.run("prepare")
         yield guard
     finally:
-        try:
-            guard.run("restore")
-        except FaultError as error:
-            raise FaultError(
-                f"the deployment may not be restored: {error}. Run `{repair_command}` to repair it."
-            ) from error
-        finally:
+        problem = ""
+        with interrupts_deferred():
+            try:
+                guard.run("restore")
+            except FaultError as error:
+                problem = str(error)
             ours.close()
             with suppress(subprocess.TimeoutExpired):
                 process.wait(_ACTION_TIMEOUT_S)
+            # The guard exits with 0 only after it has restored the region.
+            if problem and process.returncode != 0:
+                raise FaultError(
+                    f"the deployment may not be restored: {problem}. Run `{repair_command}`."
+                )
 
 
 def serve(connection: Connection, silence_s_max: float = FAULT_DURATION_S_MAX) -> None:

@@ -74,17 +74,16 @@ class _Node:
         self.start()
 
     def start(self) -> None:
-        """Start the node unless it is running. A node that is slow to start keeps running."""
-        if self._process.running() is not None:
-            return
-        self._process.start(
-            (*self.command_prefix, *self._record.command),
-            self._record.config_digest,
-            is_ready=lambda: True,
-            timeout_s=0,
-            stop_timeout_s=0,
-            release=self._record.release,
-        )
+        """Start the node unless it is running, and wait until it is ready."""
+        if self._process.running() is None:
+            self._process.start(
+                (*self.command_prefix, *self._record.command),
+                self._record.config_digest,
+                is_ready=lambda: True,  # A node that is slow to start must keep running.
+                timeout_s=0,
+                stop_timeout_s=0,
+                release=self._record.release,
+            )
         url = client_url(self.settings["server"]["bind"], self.settings["server"])
         if not poll(lambda: probe(url, timeout_s=2) is Health.READY, timeout_s=_READY_TIMEOUT_S):
             raise FaultError(

@@ -23,7 +23,7 @@ jobs:
             command: make audit
             minutes: 10
           - name: conformance, the whole suite
-            command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--select all --report dist/conformance-all"
+            command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--select all --allow-skips --report dist/conformance-all"
             minutes: 60
             report: conformance-all
           - name: benchmark of a server

@@ -305,7 +305,9 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_cluster/nodes",
             (
                 "Returns all `nodes`. The field `left` shows a node's remaining repair work. It is "
-                "null if unknown, and a lower bound while `is_counting` is true."
+                "null if unknown, and a lower bound while `is_counting` is true. The field "
+                "`repair` estimates `remaining_bytes`, `bytes_per_s` and `remaining_s`, each of "
+                "which is null if unknown."
             ),
             None,
         ),
@@ -375,7 +377,10 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "GET /_cluster/rebalance",
-            "Returns whether rebalancing is paused, and the work that is `left` on each node.",
+            (
+                "Returns whether rebalancing is paused, the work that is `left` on each node, and "
+                "each node's `repair` estimate."
+            ),
             None,
         ),
         ("POST /_cluster/rebalance", "Pauses or resumes rebalancing.", api._SetPaused),

@@ -24,6 +24,7 @@ from rucket.cli.admin.options import (
 )
 from rucket.cli.command_group import command_group
 from rucket.cli.server_options import ConfirmedOption
+from rucket.console.formatting import format_bytes, format_duration
 from rucket.model.errors import ConfigurationError
 from rucket.recovery.leave_cluster import keep_only_blobs, leave_cluster
 
@@ -151,6 +152,14 @@ def list_nodes(
         "surplus": lambda node: node["work"][2] if node["work"] else _UNKNOWN,
     }
     print_table(response["nodes"], columns)
+    for node in response["nodes"]:
+        if node["work"] and node["work"][0]:
+            figures = _format_repair(node.get("repair", {}))
+            typer.echo(
+                f"repair of {node['name']}: remaining data {figures['remaining']}, "
+                f"estimated time {figures['time left']}",
+                err=True,
+            )
     placement = response.get("placement", {})
     for name, choice in sorted(placement.get("differing", {}).items()):
         typer.echo(
@@ -364,6 +373,9 @@ def rebalance(
 ) -> None:
     """Show the rebalancing and repair backlog, or pause and resume rebalancing.
 
+    REMAINING estimates all the data that a node still lacks. TIME LEFT assumes the rate of the last
+    five minutes. MISSING and BYTES cover at most 10,000 blobs.
+
     While rebalancing is paused, under-replicated objects are still repaired.
     """
     client = connect(endpoint, config)
@@ -381,9 +393,10 @@ def rebalance(
             "node": name,
             "missing": _format_missing(backlog, is_counting=name in response.get("counting", ())),
         }
+        | _format_repair(response.get("repair", {}).get(name, {}))
         for name, backlog in response["nodes"].items()
     ]
-    print_table(rows, {title: title for title in ("node", *_BACKLOG)})
+    print_table(rows, {title: title for title in ("node", *_BACKLOG, "remaining", "time left")})
 
 
 @app.command(epilog=_RECOVER_EPILOG)
@@ -447,6 +460,14 @@ def keep_blobs(
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
     typer.echo(f"kept the node's blobs, and archived its other files in {archive_path}")
+
+
+def _format_repair(forecast: dict[str, int | None]) -> dict[str, str]:
+    size_bytes, duration_s = forecast.get("remaining_bytes"), forecast.get("remaining_s")
+    return {
+        "remaining": _UNKNOWN if size_bytes is None else format_bytes(size_bytes),
+        "time left": _UNKNOWN if duration_s is None else format_duration(duration_s),
+    }
 
 
 def _format_missing(backlog: list[int] | None, *, is_counting: bool) -> str:

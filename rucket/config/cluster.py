@@ -19,6 +19,7 @@ from rucket.cluster.placement import (
 )
 from rucket.config.discovery import Ec2Source, parse_source
 from rucket.config.ec2 import Ec2Settings
+from rucket.config.rates import RateOrAutomatic
 from rucket.config.section import (
     NO_PEER_KEYS,
     OptionalAddress,
@@ -92,7 +93,8 @@ class ClusterSettings(Section):
         discover_timeout_s: time allowed for discovery on the first start.
         dns_server: address and port of the DNS server for discovery. Default: the system resolver.
         repair_max_bytes_per_s: maximum rate at which this node fetches missing replicas and
-            fragments.
+            fragments. Rebuilding a fragment fetches as many bytes as the whole blob has. 0 repairs
+            as fast as the disks and the clients' latency allow.
         out_after_s: time after which an unreachable node is marked out, so that the other nodes
             rebuild its replicas and fragments. The cluster must also be stable for this long before
             objects are re-encoded with more fragments. Use the same value on all nodes.
@@ -129,7 +131,7 @@ class ClusterSettings(Section):
     discover_timeout_s: float = Field(default=300.0, ge=1, le=86_400)
     dns_server: str = ""
     ec2: Ec2Settings = Field(default_factory=Ec2Settings)
-    repair_max_bytes_per_s: int = Field(default=64 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
+    repair_max_bytes_per_s: RateOrAutomatic = Field(default=0, ge=0, le=1 << 40)
     out_after_s: float = Field(default=600.0, ge=1, le=31_536_000)
     repair_fill_max: float = Field(default=0.85, gt=0, le=1)
     location: Annotated[str, AfterValidator(_location)] = ""

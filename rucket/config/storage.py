@@ -9,6 +9,7 @@ from typing import Annotated, Final, Literal, Self
 from pydantic import AfterValidator, Field, model_validator
 
 from rucket.config.encryption import EncryptionSettings
+from rucket.config.rates import RateOrAutomatic
 from rucket.config.section import Section
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
@@ -107,12 +108,13 @@ class ScrubSettings(Section):
     Attributes:
         enabled: periodically read all stored data to detect corruption.
         cycle_days: interval between the starts of consecutive scrub cycles.
-        max_bytes_per_s: maximum read rate of the scrubber. 16 MiB/s covers 9 TiB in 7 days.
+        max_bytes_per_s: maximum read rate of the scrubber. 0 chooses a rate that completes each
+            cycle in time, and is at least 16 MiB/s.
     """
 
     enabled: bool = True
     cycle_days: float = Field(default=7.0, gt=0, le=365)
-    max_bytes_per_s: int = Field(default=16 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
+    max_bytes_per_s: RateOrAutomatic = Field(default=0, ge=0, le=1 << 40)
 
 
 class PackedSettings(Section):
@@ -167,10 +169,11 @@ class DrainSettings(Section):
     """``[storage.drain]``. Used by the maintenance process.
 
     Attributes:
-        max_bytes_per_s: maximum read and write rate for draining a device.
+        max_bytes_per_s: maximum read and write rate for draining a device. 0 drains as fast as the
+            disks and the clients' latency allow.
     """
 
-    max_bytes_per_s: int = Field(default=64 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
+    max_bytes_per_s: RateOrAutomatic = Field(default=0, ge=0, le=1 << 40)
 
 
 class ArchiveSettings(Section):

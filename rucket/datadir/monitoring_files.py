@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, TypeVar
 import msgspec
 from typing_extensions import override
 
-from rucket.datadir.run_files import RunFile
+from rucket.datadir.run_files import RunFile, repair_work_file
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
 from rucket.observe.metric_directory import DIRECTORY
+from rucket.observe.metric_memory import process_metrics
 from rucket.ports.monitoring import RANGES, BucketSize, Monitoring, NodeStatus, Sample
 from rucket.store.history.bucket_size_files import BucketSizeFiles
 from rucket.store.history.sample_files import SampleFiles
@@ -38,6 +39,7 @@ class MonitoringFiles:
     def __init__(self, directory: DataDirectory, clock: Clock) -> None:
         history = posixpath.join(directory.root, "state", "history")
         self._clock = clock
+        self._report = repair_work_file(directory)
         self.run_directory = posixpath.join(directory.root, DIRECTORY)
         self.status = RunFile(f"{self.run_directory}/status.json", NodeStatus, NodeStatus())
         self.samples = SampleFiles(OsDisk(), history)
@@ -56,7 +58,12 @@ class MonitoringFiles:
                 if status.sampled_ms:
                     age_ms = max(0, self._clock.wall_ms() - status.sampled_ms)
                     status = msgspec.structs.replace(status, age_ms=age_ms)
+                report = self._report.read()
+                if report.work.missing_blobs or report.progress.remaining_bytes:
+                    status = msgspec.structs.replace(status, repair=report.known_progress)
                 return msgspec.json.encode(status)
+            case ["latencies"]:
+                return msgspec.json.encode(process_metrics().latencies())
             case ["samples", range_name] if range_name in RANGES:
                 return msgspec.json.encode(self.samples.read(range_name))
             case ["buckets", digits] if re.fullmatch(r"[0-9]{1,20}", digits):
@@ -93,6 +100,10 @@ class ClusterMonitoring(Monitoring):
     @override
     def bucket_sizes(self, node: str, bucket_id: int) -> Sequence[BucketSize] | None:
         return self._query(node, f"buckets/{bucket_id}", list[BucketSize])
+
+    def latencies(self, node: str) -> Sequence[int] | None:
+        """See `rucket.jobs.governor.ClientLatencies.latencies`."""
+        return self._query(node, "latencies", list[int])
 
     def _query(self, node: str, query: str, kind: type[T]) -> T | None:
         response: bytes | None

@@ -16,12 +16,13 @@ from rucket.model.errors import (
 )
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.work_queue import WorkQueue
 from rucket.ports.index import Table
 from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import prefix_end, reference_count
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from rucket.ports.blobs import BlobReader, BlobSource
     from rucket.ports.index import IndexReader
@@ -127,8 +128,7 @@ def scrub_blobs(
 
     The scan starts at `ScrubCursor.first_blob` and wraps around to cover the earlier blobs.
     """
-    stop = cursor.first_blob if cursor.position < cursor.first_blob else None
-    keys, next_position = selection.page(cursor.position, stop)
+    keys, next_position = selection.page(cursor.position, _stop_of(cursor))
     result = ScrubStepResult(cursor)
     for key in keys:
         offset = cursor.offset_bytes if key == cursor.position else 0
@@ -140,20 +140,77 @@ def scrub_blobs(
         result.cursor = replace(cursor, position=next_key, offset_bytes=0)
         if result.cost_bytes >= BYTES_PER_STEP:
             return result
-    if next_position is not None:
-        result.cursor = replace(cursor, position=next_position, offset_bytes=0)
-    elif stop is None and cursor.first_blob:
-        result.cursor = replace(cursor, position=b"", offset_bytes=0)
-    else:
-        result.cursor = replace(
-            cursor,
-            stage=ScrubStage.RESTING,
-            table=0,
-            position=b"",
-            offset_bytes=0,
-            first_blob=b"",
-        )
+    result.cursor = _cursor_after_page(cursor, next_position)
     return result
+
+
+def _stop_of(cursor: ScrubCursor) -> bytes | None:
+    return cursor.first_blob if cursor.position < cursor.first_blob else None
+
+
+def _cursor_after_page(cursor: ScrubCursor, next_position: bytes | None) -> ScrubCursor:
+    if next_position is not None:
+        return replace(cursor, position=next_position, offset_bytes=0)
+    if _stop_of(cursor) is None and cursor.first_blob:
+        return replace(cursor, position=b"", offset_bytes=0)
+    return replace(
+        cursor, stage=ScrubStage.RESTING, table=0, position=b"", offset_bytes=0, first_blob=b""
+    )
+
+
+class ParallelPage:
+    """Verifies the page of blobs at a cursor on all devices at the same time.
+
+    Attributes:
+        queue: Has one item per device. Call `finish` when it is empty.
+    """
+
+    def __init__(
+        self,
+        blobs: BlobSource,
+        cursor: ScrubCursor,
+        selection: BlobsToScrub,
+        device_of: Callable[[BlobId], int],
+    ) -> None:
+        keys, next_position = selection.page(cursor.position, _stop_of(cursor))
+        by_device: dict[int, list[BlobId]] = {}
+        for blob_id in map(BlobId, keys):
+            by_device.setdefault(device_of(blob_id), []).append(blob_id)
+        self._blobs = blobs
+        self._next_cursor = _cursor_after_page(cursor, next_position)
+        self._results: list[ScrubStepResult] = []
+        self._suspects: list[tuple[BlobId, int]] = []
+        self.queue = WorkQueue()
+        self.queue.extend(map(self._verify, by_device.values()))
+
+    def finish(self, index: IndexReader) -> ScrubStepResult:
+        """Reads each range that failed again, and returns the result of the whole page."""
+        self.queue.raise_error()
+        result = ScrubStepResult(
+            self._next_cursor,
+            blob_count=sum(each.blob_count for each in self._results),
+            size_bytes=sum(each.size_bytes for each in self._results),
+        )
+        for blob_id, offset in self._suspects:
+            position: int | None = offset
+            while position is not None:
+                position = _verify_range(index, self._blobs, blob_id, position, result)
+        return result
+
+    def _verify(self, blob_ids: Sequence[BlobId]) -> Iterator[int]:
+        result = ScrubStepResult(self._next_cursor)
+        self._results.append(result)
+        for blob_id in blob_ids:
+            offset: int | None = 0
+            while offset is not None:
+                result.cost_bytes = 0
+                outcome = _read(self._blobs, blob_id, offset, result)
+                if outcome.kind is not None:
+                    self._suspects.append((blob_id, offset))
+                elif outcome.stop is None:
+                    result.blob_count += 1
+                offset = outcome.stop
+                yield result.cost_bytes
 
 
 def scrub_unlisted(

@@ -7,11 +7,11 @@ before it starts the next pass.
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rucket.jobs.runner import Job, paced
-from rucket.jobs.throttle import pause_s
+from rucket.jobs.throttle import Pacer
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.ports.index import Table
 from rucket.state.rows import prefix_end
@@ -19,7 +19,9 @@ from rucket.state.rows import prefix_end
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rucket.jobs.governor import Governor
     from rucket.jobs.throttle import Throttle
+    from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.jobs import JobName
     from rucket.ports.tasks import Tasks
@@ -63,6 +65,17 @@ async def close_removed_segments(tasks: Tasks, device: int, segments: OpenSegmen
             await tasks.run_cacheable_on_device(device, segments.close_removed)
 
 
+@contextmanager
+def reporting_vanished_devices() -> Iterator[None]:
+    """Converts the error of a missing directory into an error after which the job is retried."""
+    try:
+        yield
+    except FileNotFoundError as error:
+        raise DeviceUnavailableError(
+            f"a storage device disappeared while the job was running: {error}"
+        ) from error
+
+
 class Compaction(Protocol):
     """Compacts the segments of a device."""
 
@@ -88,6 +101,7 @@ class PacedCompaction:
         bytes_per_s_max: Limit on the combined read and write rate.
         idle_s: The pause after a pass.
         throttle: The I/O budget shared with other jobs.
+        clock, governor: See `Pacer`.
     """
 
     def __init__(
@@ -97,12 +111,14 @@ class PacedCompaction:
         bytes_per_s_max: int,
         idle_s: float = IDLE_INTERVAL_S,
         throttle: Throttle | None = None,
+        *,
+        clock: Clock | None = None,
+        governor: Governor | None = None,
     ) -> None:
         self._tasks = tasks
         self._compactions = compactions
-        self._bytes_per_s_max = bytes_per_s_max
+        self._pacer = Pacer(clock, bytes_per_s_max, throttle, governor)
         self._idle_s = idle_s
-        self._throttle = throttle
         self._current = 0
 
     def job(self, name: JobName, retry_s: float | None = None, *, yields: bool = False) -> Job:
@@ -132,15 +148,13 @@ class PacedCompaction:
                 continues with the next device.
         """
         size_bytes = 0
+        self._pacer.start()
         try:
-            size_bytes = await self._tasks.run_blocking(self._compactions[self._current].step)
-        except FileNotFoundError as error:
-            raise DeviceUnavailableError(
-                f"a storage device disappeared while the job was running: {error}"
-            ) from error
+            with reporting_vanished_devices():
+                size_bytes = await self._tasks.run_blocking(self._compactions[self._current].step)
         finally:
             if not size_bytes:
                 self._current = (self._current + 1) % len(self._compactions)
         if size_bytes:
-            return pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
+            return self._pacer.pause_s(size_bytes)
         return 0.0 if self._current else self._idle_s

@@ -19,12 +19,11 @@ from __future__ import annotations
 
 import logging
 from collections import OrderedDict
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.jobs.compaction import referenced_blobs
 from rucket.jobs.runner import Job, paced
-from rucket.jobs.throttle import pause_s
+from rucket.jobs.throttle import Pacer
 from rucket.model.errors import (
     CorruptionError,
     DeviceUnavailableError,
@@ -46,6 +45,7 @@ from rucket.state.rows import UPLOAD, key_of_upload_row, parts_range, reference_
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rucket.jobs.governor import Governor
     from rucket.jobs.throttle import Throttle
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.index import Snapshot
@@ -133,7 +133,7 @@ class ReencodeJob:
     """Re-encodes the blobs of a cluster in steps. Runs on the leader.
 
     Args:
-        bytes_per_s_max: The rate limit for copying.
+        bytes_per_s_max: The rate limit for copying. If it is 0, `governor` sets the pace.
         throttle: The I/O budget shared with other jobs.
         widening: Decides when blobs are re-encoded with more fragments. None disables this.
     """
@@ -147,6 +147,7 @@ class ReencodeJob:
         throttle: Throttle | None = None,
         *,
         widening: Widening | None = None,
+        governor: Governor | None = None,
     ) -> None:
         self._widening = widening
         self._widening_period: object | None = None
@@ -155,7 +156,7 @@ class ReencodeJob:
         self._context = context
         self._layout_check = layout_check
         self._observer = observer
-        self._pause_after = partial(pause_s, bytes_per_s_max=bytes_per_s_max, throttle=throttle)
+        self._pacer = Pacer(context.clock, bytes_per_s_max, throttle, governor)
         self._copies: OrderedDict[Extent, Extent] = OrderedDict()
         self._candidates: Iterator[_Candidate | None] | None = None
         self._nodes: object = None
@@ -363,8 +364,9 @@ class ReencodeJob:
     async def _copy(self, candidate: _Candidate) -> Extent:
         """Copies an extent and waits until the copy is redundant enough to replace the original."""
         context = self._context
+        self._pacer.start()
         moved = await copy_extent(
-            context, candidate.extent, candidate.storage_class, self._pause_after
+            context, candidate.extent, candidate.storage_class, self._pacer.pause_s
         )
         try:
             self._require_improvement(candidate.extent, moved)

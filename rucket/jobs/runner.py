@@ -61,11 +61,13 @@ class StepResult(NamedTuple):
         pause_s: The delay until the next step. `math.inf` means until the next server start.
         done_count: The amount of work done, in the job's unit.
         progress: The completed fraction of the current pass, from 0 to 1, or None if unknown.
+        may_yield: Whether `Job.yields` applies to this step.
     """
 
     pause_s: float
     done_count: int = 0
     progress: float | None = None
+    may_yield: bool = True
 
 
 Step: TypeAlias = "Callable[[], Awaitable[StepResult]]"
@@ -330,7 +332,7 @@ class Runner:
         now_s = self._ports.clock.monotonic_s
         started_s = now_s()
         result = await job.step()
-        if not (job.yields and self._ports.is_saturated()):
+        if not (job.yields and result.may_yield and self._ports.is_saturated()):
             return result
         yielded_s = min(YIELD_FACTOR * (now_s() - started_s), YIELD_S_MAX)
         return result._replace(pause_s=max(result.pause_s, yielded_s))

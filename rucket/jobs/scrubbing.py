@@ -29,15 +29,17 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.blob_scrubbing import (
     RANDOM_OFFSET_BYTES,
+    ParallelPage,
     ReferencedBlobs,
     key_at_fraction,
     scrub_blobs,
     scrub_unlisted,
 )
 from rucket.jobs.blob_users import find_blob_users
+from rucket.jobs.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
 from rucket.jobs.row_scrubbing import scrub_rows
 from rucket.jobs.runner import Job, StepResult
-from rucket.jobs.scrub_findings import Finding, FindingKind
+from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
 from rucket.jobs.throttle import pause_s
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
@@ -48,7 +50,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.jobs.blob_scrubbing import BlobsToScrub
-    from rucket.jobs.scrub_findings import ScrubStepResult
     from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.observe.job_metrics import ScrubMetrics
@@ -64,6 +65,15 @@ SEARCHES_PER_CYCLE_MAX: Final = 100
 blobs. Each search reads all rows.
 """
 
+AUTOMATIC_BYTES_PER_S_MIN: Final = 16 * 1024 * 1024
+PARALLEL_BYTES_PER_S_MIN: Final = 64 * 1024 * 1024
+"""From this rate on, the devices are read in parallel, because one hard disk may be too slow."""
+
+_READING_SHARE: Final = 0.75
+"""The automatic rate reads all blobs in this share of a cycle. The rest is for rows and delays."""
+
+_PARALLEL_STEP_S: Final = 0.25
+_USAGE_INTERVAL_S: Final = 10 * 60.0
 _RETRY_S: Final = 60.0
 _SAVE_INTERVAL_S: Final = 30.0
 _IDLE_S_MAX: Final = 60.0
@@ -91,13 +101,15 @@ class ScrubPace:
     Attributes:
         cycle_s: The time between the starts of consecutive cycles.
         bytes_per_s_max: The read rate limit. Each row and each opened file also counts toward the
-            limit as a fixed number of bytes.
+            limit as a fixed number of bytes. If the limit is 0, it follows from `used_bytes`.
         throttle: The I/O budget shared with other jobs.
+        used_bytes: Returns the used space of all devices. This call blocks.
     """
 
     cycle_s: float
     bytes_per_s_max: int
     throttle: Throttle | None = None
+    used_bytes: Callable[[], int] = lambda: 0
 
 
 class CursorStore(Protocol):
@@ -166,6 +178,7 @@ class ScrubPorts:
             scrubbed.
         may_be_unlisted: Returns whether a damaged blob could be missing from the `held` listing.
             The row scan reports such a blob if it cannot be opened.
+        device_of: Returns the device that probably holds a blob. None if there is only one device.
     """
 
     index: IndexReader
@@ -182,6 +195,7 @@ class ScrubPorts:
     index_repair: IndexRepairer | None = None
     held: BlobsToScrub | None = None
     may_be_unlisted: Callable[[BlobId], bool] = lambda _: False
+    device_of: Callable[[BlobId], int] | None = None
 
 
 class Scrubber:
@@ -193,6 +207,8 @@ class Scrubber:
         self._cursor: ScrubCursor | None = None
         self._saved_at_s = 0.0
         self._search_count = 0
+        self._page: ParallelPage | None = None
+        self._used_bytes, self._measured_s = 0, float("-inf")
         # Whether this process has verified all rows so far without finding damage.
         self._is_index_clean = False
 
@@ -241,12 +257,58 @@ class Scrubber:
                 self._report_progress(cursor)
                 return min(idle_s, _IDLE_S_MAX)
             cursor = self._new_cycle(cursor.last_completed_ms)
-        result = await tasks.run_blocking(self._verify_and_report, cursor)
+        started_s, bytes_per_s = self._ports.clock.monotonic_s(), await self._bytes_per_s(cursor)
+        result = await self._verify_in_parallel(cursor, bytes_per_s)
+        if result is None:
+            result = await tasks.run_blocking(self._verify_and_report, cursor)
         self._ports.observer.verified(result.row_count, result.blob_count, result.size_bytes)
         if result.findings:
             await self._report(result.findings)
         await self._advance(cursor, result)
-        return pause_s(result.cost_bytes, self._pace.bytes_per_s_max, self._pace.throttle)
+        elapsed_s = self._ports.clock.monotonic_s() - started_s
+        return pause_s(result.cost_bytes, bytes_per_s, self._pace.throttle, elapsed_s)
+
+    async def _bytes_per_s(self, cursor: ScrubCursor) -> float:
+        """Returns the configured rate, or else a rate that completes the cycle in time."""
+        pace, now_s = self._pace, self._ports.clock.monotonic_s()
+        if pace.bytes_per_s_max or cursor.stage is not ScrubStage.BLOBS:
+            return pace.bytes_per_s_max or AUTOMATIC_BYTES_PER_S_MIN
+        if now_s - self._measured_s >= _USAGE_INTERVAL_S:
+            self._measured_s = now_s
+            self._used_bytes = await self._ports.tasks.run_blocking(pace.used_bytes)
+        return max(AUTOMATIC_BYTES_PER_S_MIN, self._used_bytes / (_READING_SHARE * pace.cycle_s))
+
+    async def _verify_in_parallel(
+        self, cursor: ScrubCursor, bytes_per_s: float
+    ) -> ScrubStepResult | None:
+        """Reads from several devices at once. Returns None if one reader is enough."""
+        ports, page = self._ports, self._page
+        if page is None:
+            is_needed = cursor.stage is ScrubStage.BLOBS and bytes_per_s >= PARALLEL_BYTES_PER_S_MIN
+            if ports.device_of is None or not is_needed:
+                return None
+            selection = ports.held or ReferencedBlobs(ports.index)
+            try:
+                page = self._page = await ports.tasks.run_blocking(
+                    ParallelPage, ports.blobs, cursor, selection, ports.device_of
+                )
+            except CorruptionError:
+                return None  # The sequential step reports a damaged index.
+        deadline_s = ports.clock.monotonic_s() + _PARALLEL_STEP_S
+
+        def should_stop(cost_bytes: int) -> bool:
+            is_late = ports.clock.monotonic_s() >= deadline_s
+            return is_late or cost_bytes >= bytes_per_s * _PARALLEL_STEP_S
+
+        cost_bytes = await advance_concurrently(
+            ports.tasks, page.queue, CONCURRENCY_MAX, should_stop
+        )
+        result = ScrubStepResult(cursor)
+        if not page.queue:
+            self._page = None
+            result = await ports.tasks.run_blocking(page.finish, ports.index)
+        result.cost_bytes += cost_bytes
+        return result
 
     def _verify_and_report(self, cursor: ScrubCursor) -> ScrubStepResult:
         """Verifies the next batch of rows or blobs, and reports the state of the index to the
@@ -336,7 +398,8 @@ class Scrubber:
         if duration_s > self._pace.cycle_s:
             _logger.warning(
                 "a scrub cycle took longer than storage.scrub.cycle_days allows. Increase "
-                "storage.scrub.max_bytes_per_s to speed it up"
+                "storage.scrub.max_bytes_per_s to speed it up, or increase cycle_days if the "
+                "devices are the limit"
             )
 
     def _report_progress(self, cursor: ScrubCursor) -> None:

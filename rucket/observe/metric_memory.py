@@ -23,6 +23,7 @@ from prometheus_client import multiprocess, values
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
+from rucket.model.latency_histogram import BUCKET_COUNT
 from rucket.observe.metric_factory import gauge
 
 if TYPE_CHECKING:
@@ -121,6 +122,9 @@ class MetricMemory(Collector):
 
     Args:
         slots: The names of the process slots.
+
+    Attributes:
+        own_latencies: This process's counters for `rucket.model.latency_histogram`.
     """
 
     joined: ClassVar[MetricMemory | None] = None
@@ -131,6 +135,8 @@ class MetricMemory(Collector):
     def __init__(self, slots: Iterable[str], region_bytes: int = _REGION_BYTES) -> None:
         self._lasting = {slot: _Region(region_bytes) for slot in slots}
         self._live = {slot: _Region(region_bytes) for slot in self._lasting}
+        self._latencies = {slot: _new_histogram() for slot in self._lasting}
+        self.own_latencies = _new_histogram()
 
     def join(self, slot: str, role: str) -> None:
         """Stores all metrics that this process constructs from now on in the slot's memory.
@@ -145,6 +151,7 @@ class MetricMemory(Collector):
             return _Table(regions[slot], name)
 
         MetricMemory.joined = self
+        self.own_latencies = self._latencies[slot]
         os.environ["PROMETHEUS_MULTIPROC_DIR"] = ""  # The library prepends this to table names.
         vars(values)["MmapedDict"] = open_table
         values.ValueClass = values.MultiProcessValue(lambda: slot)  # type: ignore[no-untyped-call]
@@ -155,6 +162,10 @@ class MetricMemory(Collector):
             mode="livesum",
         )
         running.labels(role).set(1)
+
+    def latencies(self) -> list[int]:
+        """Returns the latency histogram of all slots. This is much cheaper than `collect`."""
+        return [sum(counts) for counts in zip(*self._latencies.values(), strict=True)]
 
     def remove_live_gauges(self, slot: str) -> None:
         """Removes the live gauges of a slot whose process has exited."""
@@ -172,6 +183,10 @@ class MetricMemory(Collector):
             return list(multiprocess.MultiProcessCollector.merge(list(snapshot)))  # type: ignore[no-untyped-call]
 
 
-def process_metrics() -> Collector:
+def _new_histogram() -> memoryview:
+    return memoryview(mmap.mmap(-1, BUCKET_COUNT * _WORD_BYTES)).cast("Q")
+
+
+def process_metrics() -> MetricMemory:
     """Returns a collector for all processes of this server. It is empty outside a server."""
     return MetricMemory.joined or MetricMemory(())

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.registry import Collector
 
-_INTERNAL_OPERATIONS: Final = frozenset({"Admin", "Health", "MinioAdmin"})
+INTERNAL_OPERATIONS: Final = frozenset({"Admin", "Health", "MinioAdmin"})
 """Operations sent by probes and dashboards. Counting them would make an idle server look busy."""
 
 
@@ -78,4 +78,4 @@ class Readings:
 
     def _client_series(self, name: str) -> list[Series]:
         found = self.series(name)
-        return [each for each in found if each.labels["operation"] not in _INTERNAL_OPERATIONS]
+        return [each for each in found if each.labels["operation"] not in INTERNAL_OPERATIONS]

@@ -13,6 +13,8 @@ from rucket.ports.cluster import NodeReport
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
+    from rucket.ports.cluster import RepairProgress
+
 
 class RepairMetrics:
     """Metrics for missing and surplus replicas and fragments, and for re-encoding.
@@ -111,6 +113,11 @@ class RepairMetrics:
                 missing_bytes=size_bytes,
             )
             self._publish(work=work, counted_placement=counted_placement)
+
+    def progressed(self, progress: RepairProgress) -> None:
+        """Records the remaining bytes and the rate of this node's repair."""
+        with self._report_lock:
+            self._publish(progress=progress)
 
     def are_absent(self, by_node: Mapping[str, int], charged: int) -> None:
         """Records the number of missing blobs (replicas or fragments) for each node that is down.

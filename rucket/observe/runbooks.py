@@ -205,7 +205,7 @@ RUNBOOKS: Final = {
         "cluster.md#adding-and-removing-nodes",
         "Run `rucket admin job list`. If the `re-encoding` job is paused, resume it. If it is "
         "failing, the list shows the error.",
-        "If the job is running but too slow, raise `cluster.repair_max_bytes_per_s`.",
+        "If the job is running but too slow, set a high `cluster.repair_max_bytes_per_s`.",
     ),
     "RucketBlobsLost": _runbook(
         "cluster.md#lost-objects",

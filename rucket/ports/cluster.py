@@ -83,6 +83,21 @@ class NodeWork(msgspec.Struct, frozen=True, array_like=True):
     unseen_records: int = 0
 
 
+class RepairProgress(msgspec.Struct, frozen=True):
+    """How much a node still has to repair. None means that a value is unknown.
+
+    Attributes:
+        remaining_bytes: the size of all replicas and fragments that the node lacks. Unlike
+            `NodeWork.missing_bytes`, it includes an estimate for the blobs that are not listed yet.
+        bytes_per_s: the rate at which the node has recently stored repaired data.
+        measured_ms: when the rate was measured.
+    """
+
+    remaining_bytes: int | None = None
+    bytes_per_s: int | None = None
+    measured_ms: int = 0
+
+
 class NodeReport(msgspec.Struct, frozen=True):
     """The status reported to peers by a node's maintenance process.
 
@@ -98,6 +113,13 @@ class NodeReport(msgspec.Struct, frozen=True):
     counted_placement: int | None = None
     down: tuple[str, ...] = ()
     has_storage: bool = True
+    progress: RepairProgress = RepairProgress()
+
+    @property
+    def known_progress(self) -> RepairProgress:
+        """The progress, which is unknown if the only missing blobs await re-encoding."""
+        is_partial = self.work.missing_blobs > 0 and self.progress.remaining_bytes == 0
+        return RepairProgress() if is_partial else self.progress
 
 
 class Backlog(msgspec.Struct, frozen=True):
@@ -109,6 +131,7 @@ class Backlog(msgspec.Struct, frozen=True):
 
     work: NodeWork
     is_counting: bool = False
+    progress: RepairProgress = RepairProgress()
 
     @property
     def is_known(self) -> bool:

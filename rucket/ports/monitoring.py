@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import msgspec
 
+from rucket.ports.cluster import RepairProgress  # noqa: TC001 -- msgspec reads annotations
 from rucket.ports.devices import DeviceView  # noqa: TC001 -- msgspec reads the annotations
 
 if TYPE_CHECKING:
@@ -178,6 +179,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     object_count: int = 0
     stored_bytes: int = 0
     missing_blobs: int = 0
+    repair: RepairProgress | None = None
     target_lag_s: dict[str, float] = {}
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from typing_extensions import override
 
 from rucket.daemon.wiring.job_resources import JobResources
+from rucket.model.latency_histogram import BUCKET_COUNT
 from tests.simulation.event_witness import CollectingSink
 from tests.simulation.outside import Sink
 from tests.simulator.process import SimulatedTasks
@@ -24,6 +25,22 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
     from tests.simulator.index import SimulatedIndex
     from tests.simulator.process import Process
+
+
+class RandomLatencies:
+    """Reports no clients to half of the processes, and erratic latencies to the other half."""
+
+    def __init__(self, process: Process) -> None:
+        self._random = process.scheduler.random_stream(f"latencies/{process.name}")
+        self._requests_per_poll = self._random.choice([0, 200])
+        self._counts = [0] * BUCKET_COUNT
+
+    def nodes(self) -> list[str]:
+        return ["any"]
+
+    def latencies(self, _node: str) -> list[int]:
+        self._counts[self._random.randrange(8)] += self._requests_per_poll
+        return list(self._counts)
 
 
 class SimulatedResources(JobResources):
@@ -60,6 +77,10 @@ class SimulatedResources(JobResources):
     def pace_checkpoints(self, throttle: Throttle) -> Callable[[int], None]:
         """Does not pause, because simulated blocking work is a single step."""
         return lambda _: None
+
+    @override
+    def client_latencies(self, members: Any) -> RandomLatencies:
+        return RandomLatencies(self._process)
 
     @override
     def try_lock_for_gc(self) -> nullcontext[bool]:

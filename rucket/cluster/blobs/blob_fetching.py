@@ -6,11 +6,13 @@ Each generator yields the number of bytes that it has moved, so that the caller 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from collections import deque
+from contextlib import closing, nullcontext
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.group_references import referenced_among
-from rucket.cluster.erasure import Profile, coder_for
+from rucket.cluster.erasure import HEADER_SIZE_BYTES, STRIPE_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.placement import group_of
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.group_messages import GROUPS_VERSION
@@ -21,15 +23,24 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 
     from rucket.cluster.blobs.census import Census
+    from rucket.cluster.erasure import Coder
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
+    from rucket.ports.blobs import BlobWriter
     from rucket.ports.index import IndexReader
-    from rucket.ports.replicas import BlobPeer, ReplicaStore
+    from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore
+    from rucket.ports.threads import Lock
 
 CHUNK_SIZE_BYTES: Final = 1024 * 1024
 REQUEST_COST_BYTES: Final = 4096
 
 _TIMEOUT_S: Final = 1.0
+_READS_IN_FLIGHT: Final = 2
+_PAGE_SIZE_BYTES: Final = 4096
+_SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
+
+_Chunks: TypeAlias = "Generator[tuple[bytes, int], None, None]"
+"""The chunks of a file, each with the number of bytes that were fetched to produce it."""
 
 _logger = logging.getLogger(__name__)
 
@@ -46,12 +57,23 @@ class BlobFetcher:
         local: The local blob store.
         index: Used to check whether a blob is referenced. A blob that was deleted during the
             transfer is not stored.
+        lock: Allows several threads to run `fetch_replica` and `build_fragment` for different
+            blobs. It is held while the index is read and while `may_store` runs.
     """
 
-    def __init__(self, local: ReplicaStore, members: Members, index: IndexReader) -> None:
+    def __init__(
+        self, local: ReplicaStore, members: Members, index: IndexReader, lock: Lock | None = None
+    ) -> None:
         self._local = local
         self._members = members
         self._index = index
+        self._lock: Lock = lock or nullcontext()
+        self._written_bytes: dict[BlobId, int] = {}
+
+    @property
+    def unfinished_bytes(self) -> int:
+        """The bytes that the transfers in progress have produced so far."""
+        return sum(self._written_bytes.values())
 
     @property
     def supports_batches(self) -> bool:
@@ -124,10 +146,8 @@ class BlobFetcher:
                 requested.append((census, source.start_read(census.blob_id, 0, census.size_bytes)))
         replicas: list[tuple[BlobId, bytes]] = []
         for census, pending_read in requested:
-            data = None
             try:
-                while data is None:
-                    data = pending_read.wait(_TIMEOUT_S)
+                data = _wait_for(pending_read)
             except (DeviceError, FileNotFoundError):
                 continue
             if self._is_referenced(census.blob_id):
@@ -139,15 +159,13 @@ class BlobFetcher:
 
     def fetch_replica(self, census: Census) -> Generator[int, None, bool]:
         """Copies a replica from the first node that delivers it. Returns whether it was stored."""
-        for source in self._sources(census):
-            if (yield from self._store(census, _read_replica(source, census), lambda: True)):
-                return True
-        return False
+        attempts = [_read_file(each, census, CHUNK_SIZE_BYTES) for each in self._sources(census)]
+        return (yield from self._store(census, attempts, lambda: True))
 
     def build_fragment(
         self, census: Census, number: int, may_store: Callable[[], bool]
     ) -> Generator[int, None, bool]:
-        """Builds a fragment, and returns whether it was stored.
+        """Copies a fragment if a peer has it, or else rebuilds it. Returns whether it was stored.
 
         Args:
             may_store: Returns whether the fragment may be stored. It is called when the whole
@@ -157,46 +175,66 @@ class BlobFetcher:
         assert coding is not None, "only erasure-coded blobs have fragments"
         coder = coder_for(Profile(*coding))
         sources = self._sources(census)
-        fragments = FragmentReader(census.blob_id, coder, None, census.size_bytes, sources)
-
-        def rebuild() -> Iterator[tuple[bytes, int]]:
-            for stripe in range(fragments.stripe_count):
-                pieces = fragments.pieces(stripe)
-                yield coder.rebuild(pieces, number), sum(map(len, pieces))
-
-        return (yield from self._store(census, rebuild(), may_store))
+        owners = {name for name, held in census.fragment_numbers.items() if held == number}
+        attempts = [
+            _copy_fragment(source, census, coder, number)
+            for source in (self._members.peers_named(sorted(owners)) if owners else ())
+        ]
+        attempts.append(_rebuild_fragment(sources, census, coder, number))
+        return (yield from self._store(census, attempts, may_store))
 
     def _sources(self, census: Census) -> list[BlobPeer]:
-        return self._members.peers_named(census.fragment_numbers)
+        """Returns the peers that hold part of a blob, in an order that spreads the load."""
+        peers = self._members.peers_named(census.fragment_numbers)
+        first = group_of(census.blob_id) % len(peers) if peers else 0
+        return peers[first:] + peers[:first]
 
     def _store(
-        self, census: Census, chunks: Iterator[tuple[bytes, int]], may_store: Callable[[], bool]
+        self, census: Census, attempts: Sequence[_Chunks], may_store: Callable[[], bool]
     ) -> Generator[int, None, bool]:
-        """Writes a replica or fragment chunk by chunk, and returns whether it was stored.
-
-        Each chunk is paired with the number of bytes that were read to produce it.
-        """
+        """Stores the first attempt that delivers the whole file. Returns whether it was stored."""
         blob_id = census.blob_id
-        writer = self._local.create_replica(blob_id, census.size_bytes)
-        try:
-            while True:
-                try:
-                    chunk, cost_bytes = next(chunks)
-                except StopIteration:
-                    break
-                except (CorruptionError, DeviceError, FileNotFoundError) as error:
-                    _logger.info(
-                        "blob %s cannot be repaired at the moment: %s", blob_id.hex(), error
-                    )
-                    return False
-                writer.write(chunk)
-                yield cost_bytes + REQUEST_COST_BYTES
-            if not (self._is_referenced(blob_id) and may_store()):
+        for chunks in attempts:
+            writer = self._local.create_replica(blob_id, census.size_bytes)
+            try:
+                if (yield from self._write(census, chunks, writer)):
+                    with self._lock:
+                        if not (self._is_referenced(blob_id) and may_store()):
+                            return False
+                    writer.finish()
+                    return True
+            finally:
+                self._written_bytes.pop(blob_id, None)
+                chunks.close()
+                writer.abort()  # This does nothing to a finished blob.
+        return False
+
+    def _write(
+        self, census: Census, chunks: _Chunks, writer: BlobWriter
+    ) -> Generator[int, None, bool]:
+        """Writes chunks in runs of whole pages, which bypass the page cache.
+
+        Returns False if the source fails. Errors of the local device are raised.
+        """
+        blob_id, total_bytes = census.blob_id, 0
+        buffered: list[bytes] = []
+        while True:
+            try:
+                chunk, cost_bytes = next(chunks)
+            except StopIteration:
+                return total_bytes == census.size_bytes
+            except _SOURCE_ERRORS as error:
+                _logger.info("blob %s cannot be repaired at the moment: %s", blob_id.hex(), error)
                 return False
-            writer.finish()
-        finally:
-            writer.abort()  # This does nothing to a finished blob.
-        return True
+            buffered.append(chunk)
+            self._written_bytes[blob_id] = total_bytes = total_bytes + len(chunk)
+            is_last = total_bytes >= census.size_bytes
+            if is_last or sum(map(len, buffered)) >= CHUNK_SIZE_BYTES:
+                data = b"".join(buffered)
+                end = len(data) if is_last else len(data) - len(data) % _PAGE_SIZE_BYTES
+                writer.write(memoryview(data)[:end])
+                buffered = [data[end:]] if end < len(data) else []
+            yield cost_bytes + REQUEST_COST_BYTES
 
 
 def _read_batches(
@@ -214,7 +252,42 @@ def _read_batches(
         yield dict(batch.blobs)
 
 
-def _read_replica(source: BlobPeer, census: Census) -> Iterator[tuple[bytes, int]]:
-    for offset in range(0, census.size_bytes, CHUNK_SIZE_BYTES):
-        size_bytes = min(CHUNK_SIZE_BYTES, census.size_bytes - offset)
-        yield source.read(census.blob_id, offset, size_bytes), size_bytes
+def _wait_for(pending_read: PendingRead) -> bytes:
+    while True:  # The read has its own timeout.
+        if (data := pending_read.wait(_TIMEOUT_S)) is not None:
+            return data
+
+
+def _read_file(source: BlobPeer, census: Census, chunk_size_bytes: int) -> _Chunks:
+    """Reads a peer's replica or fragment, and keeps the next read in flight."""
+    reads: deque[PendingRead] = deque()
+    offset = 0
+    while reads or offset < census.size_bytes:
+        while len(reads) < _READS_IN_FLIGHT and offset < census.size_bytes:
+            size_bytes = min(chunk_size_bytes, census.size_bytes - offset)
+            reads.append(source.start_read(census.blob_id, offset, size_bytes))
+            offset += size_bytes
+        data = _wait_for(reads.popleft())
+        yield data, len(data)
+
+
+def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) -> _Chunks:
+    """Reads a peer's fragment in whole pieces, and checks the fragment number of each piece.
+
+    The peer may replace its fragment with a different fragment at any time.
+    """
+    piece_size_bytes = coder.piece_size_bytes(STRIPE_SIZE_BYTES)
+    for data, cost_bytes in _read_file(source, census, piece_size_bytes * coder.profile.data_count):
+        for offset in range(0, len(data), piece_size_bytes):
+            if coder.parse_header(data[offset : offset + HEADER_SIZE_BYTES]).number != number:
+                raise FileNotFoundError(f"node {source.name} no longer has fragment {number}")
+        yield data, cost_bytes
+
+
+def _rebuild_fragment(
+    sources: Sequence[BlobPeer], census: Census, coder: Coder, number: int
+) -> _Chunks:
+    with closing(FragmentReader(census.blob_id, coder, None, census.size_bytes, sources)) as reader:
+        for stripe in range(reader.stripe_count):
+            pieces = reader.pieces(stripe)
+            yield coder.rebuild(pieces, number), sum(map(len, pieces))

@@ -83,7 +83,10 @@ class ClusterRepairBacklog(RepairBacklog):
         return {name: Backlog(NodeWork(count)) for name, count in missing_by_node.items()} | found
 
     def _backlog(self, report: NodeReport) -> Backlog:
-        return Backlog(report.work, report.counted_placement != self._members.map.fingerprint)
+        is_counting = report.counted_placement != self._members.map.fingerprint
+        if is_counting and report.counted_placement is not None:  # The placement has changed.
+            return Backlog(report.work, is_counting)
+        return Backlog(report.work, is_counting, report.known_progress)
 
     def _backlog_of(self, peer: BlobPeer) -> Backlog:
         report = peer.report()

@@ -22,8 +22,9 @@ it covers only the affected groups.
 Repair only adds files. A node keeps its fragment when the placement changes
 (`rucket.cluster.blobs.fragment_plan`), and deletes only a confirmed duplicate.
 
-Each step does a limited amount of work and returns its cost, which
-`rucket.jobs.compaction.PacedCompaction` uses to limit the rate.
+Each step does a limited amount of work and returns its cost, which `rucket.jobs.repair` uses to
+limit the rate. Work that waits for disks and peers goes into a queue, which that job advances on
+several threads between the steps. Only the steps change the list of missing blobs.
 """
 
 from __future__ import annotations
@@ -31,13 +32,15 @@ from __future__ import annotations
 import itertools
 import logging
 from collections import deque
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from rucket.cluster.blobs.blob_fetching import CHUNK_SIZE_BYTES, BlobFetcher, is_small_replica
 from rucket.cluster.blobs.census import (
     BLOBS_PER_CENSUS,
     REPLICA,
+    Census,
     full_spare_count,
     required_count,
     stored_fragment_number,
@@ -48,6 +51,8 @@ from rucket.cluster.blobs.fragment_plan import fragments_to_build
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.group_references import referenced_among
 from rucket.cluster.blobs.lost_blobs import LostBlobs
+from rucket.cluster.blobs.missing_blobs import MissingBlobs, WantedBlob
+from rucket.cluster.blobs.repair_estimate import RecentRate, UnlistedBytes
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.members import holders_of
 from rucket.cluster.placement import group_of
@@ -55,6 +60,8 @@ from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BlobId
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
+from rucket.model.work_queue import WorkQueue
+from rucket.ports.cluster import RepairProgress
 from rucket.state.commands import (
     MergeVersion,
     MoveContent,
@@ -68,9 +75,8 @@ from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 
-    from rucket.cluster.blobs.census import Census
     from rucket.cluster.members import Members
     from rucket.model.records import Extent
     from rucket.observe.repair_metrics import RepairMetrics
@@ -78,8 +84,12 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogEntry
     from rucket.ports.replicas import BlobPeer, ReplicaStore
+    from rucket.ports.threads import Lock
     from rucket.store.log_cursors import LogCursors
     from rucket.store.wal.tail import LogTail
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 CURSOR_NAME: Final = "copies"
 PARALLEL_FETCHES_MAX: Final = 16
@@ -103,9 +113,10 @@ the blob may have been deleted by a command that this node has not applied yet.
 
 MISSING_MAX: Final = 10_000
 PENDING_MAX: Final = 100_000
-"""The maximum numbers of missing and pending blobs to track. Tracking takes a few MB of memory."""
+"""The maximum numbers of missing and pending blobs to track. They take up to 30 MB of memory."""
 
 _SAVE_INTERVAL_S: Final = 1.0
+_REPORT_INTERVAL_S: Final = 1.0
 _READ_SIZE_BYTES: Final = 1024 * 1024
 _CHECK_COST_BYTES: Final = 4096
 
@@ -120,6 +131,7 @@ class RepairPorts:
         local: The local blob store.
         index: An index reader for exclusive use by repair.
         is_current: See `SurplusRemoval`.
+        lock: Protects the state that transfers share. Required if several threads run transfers.
     """
 
     local: ReplicaStore
@@ -130,43 +142,36 @@ class RepairPorts:
     observer: RepairMetrics
     clock: Clock
     is_current: Callable[[], bool] = lambda: True
-
-
-@dataclass(slots=True)
-class _WantedBlob:
-    """A blob that this node should hold.
-
-    Attributes:
-        sequence_number: The command that referenced the blob, or 0 if a comparison found the blob.
-        due_s: The time by which the blob should have arrived without repair.
-        size_bytes: The size of the blob or of its referenced part, or 0 if not yet known.
-        missing_since_s: When the blob became unrecoverable, or None.
-        has_failed: Whether a transfer has failed. If so, all nodes are considered as sources.
-    """
-
-    blob_id: BlobId
-    sequence_number: int = 0
-    due_s: float = 0.0
-    size_bytes: int = 0
-    missing_since_s: float | None = None
-    has_failed: bool = False
+    lock: Lock = field(default_factory=nullcontext)
 
 
 class ReplicaRepairer:
     """A background job that repairs missing blobs in small steps.
 
-    Implements the `Compaction` protocol of `rucket.jobs.compaction`.
-
     Blocks, and is not thread-safe.
+
+    Attributes:
+        queue: The work that the current pass is waiting for. Other threads may advance the queue,
+            but not during a step.
+        repaired_bytes: The total size of the replicas and fragments that repair has stored.
     """
 
     def __init__(self, ports: RepairPorts) -> None:
+        self.queue = WorkQueue()
+        self.repaired_bytes = 0
         self._ports = ports
+        self._is_queue_shared = False
         self._position: int | None = None
-        self._pending: deque[_WantedBlob] = deque()
-        self._missing: dict[BlobId, _WantedBlob] = {}
+        self._pending: deque[WantedBlob] = deque()
+        self._missing = MissingBlobs()
+        self._at_risk: set[BlobId] = set()
+        self._unlisted: UnlistedBytes | None = None
+        self._rate = RecentRate()
+        self._reported_s = float("-inf")
+        self._untried: dict[BlobId, None] = {}
+        self._unopened: list[BlobId] = []
         self._removed: deque[BlobId] = deque()
-        self._suspected: deque[_WantedBlob] = deque()
+        self._suspected: deque[WantedBlob] = deque()
         self._comparison = BlobComparison(ports.local, ports.members, ports.index)
         self._needs_comparison = True
         self._compared_s = self._verified_s = float("-inf")
@@ -177,7 +182,7 @@ class ReplicaRepairer:
         self._unverified: list[BlobId] = []
         self._is_inconclusive = False
         self._unreachable: set[str] = set()
-        self._fetcher = BlobFetcher(ports.local, ports.members, ports.index)
+        self._fetcher = BlobFetcher(ports.local, ports.members, ports.index, ports.lock)
         self._removal = SurplusRemoval(ports.local, ports.members, ports.clock, ports.is_current)
         self._lost = LostBlobs(
             ports.local, ports.members, self._is_referenced, ports.observer, ports.clock
@@ -195,52 +200,89 @@ class ReplicaRepairer:
         """
         if len(self._suspected) < PENDING_MAX:
             due_s = self._ports.clock.monotonic_s() + IN_FLIGHT_GRACE_MS / 1000
-            self._suspected.append(_WantedBlob(blob_id, due_s=due_s))
+            self._suspected.append(WantedBlob(blob_id, due_s=due_s))
 
     def fragment_counts(self) -> frozenset[int]:
         """Returns the fragment counts of the known erasure-coded blobs. Thread-safe."""
         return self._comparison.fragment_counts
 
     @property
-    def _has_compared_all(self) -> bool:
-        return not self._needs_comparison and self._comparison.is_complete
+    def is_repairing(self) -> bool:
+        """Whether any blob is known to be missing."""
+        return bool(self._missing)
 
-    def step(self) -> int:
+    @property
+    def is_urgent(self) -> bool:
+        """Whether a blob without a spare replica or fragment is waiting for repair."""
+        return bool(self._at_risk)
+
+    @property
+    def _has_compared_all(self) -> bool:
+        return not (self._needs_comparison or self._unopened) and self._comparison.is_complete
+
+    def step(self, concurrency: int = 1) -> int:
         """Does a bounded amount of work.
 
+        Args:
+            concurrency: If it is above 1, the step leaves the work in `queue` to the caller.
+
         Returns:
-            The number of bytes transferred, or the equivalent cost of other work. The result is 0
-                if there is currently no work.
+            The number of bytes transferred, or the equivalent cost of other work. If the result is
+                0 and the queue is empty, there is currently no work.
 
         Raises:
             CorruptionError: The log or the index is unreadable.
             StorageFullError, DeviceError: The local devices cannot be written.
         """
-        return self._passes.step()
+        self._is_queue_shared = concurrency > 1
+        return self._passes.step(lambda: self._is_queue_shared and bool(self.queue))
+
+    def _run_queued(self, items: Iterable[Iterator[int]]) -> Iterator[int]:
+        """Queues work, and yields until all of it has ended."""
+        self.queue.extend(items)
+        while self.queue:
+            yield 0 if self._is_queue_shared else self.queue.advance()
+        self.queue.raise_error()
+
+    def _map(self, work: Callable[[K], V], keys: Sequence[K]) -> Generator[int, None, list[V]]:
+        """Calls a thread-safe function for each key through the queue, and returns the results."""
+        results: dict[K, V] = {}
+
+        def call(key: K) -> Iterator[int]:
+            results[key] = work(key)
+            yield 0
+
+        yield from self._run_queued(map(call, keys))
+        return [results[key] for key in keys]
 
     def _run_pass(self) -> Iterator[int]:
         """Detects newly missing blobs and fetches any that other nodes can supply."""
+        self.queue.cancel_waiting()  # The previous pass may have failed.
+        yield from self._run_queued(())
         is_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
         is_at_end = self._read_log()
         while self._removed:
             blob_id = self._removed.popleft()
-            self._missing.setdefault(blob_id, _WantedBlob(blob_id))
+            self._missing.setdefault(blob_id, WantedBlob(blob_id))
         yield from self._inspect_due(self._pending)
         yield from self._inspect_due(self._suspected)
         self._has_read_log = is_current and is_at_end
         yield from self._compare()
         self._verify_fragments()
+        self._follow_overflow()
         self._report_missing()
         if self._missing:
-            yield from self._fetch_missing()
+            try:
+                yield from self._fetch_missing()
+            finally:
+                self._at_risk.clear()
             self._report_missing()
         self._save_cursor()
         yield from self._lost.review(self._ports.index, self.queue_repair)
 
     def _follow_changes(self, *, is_current: bool) -> None:
         """Starts a scan for missing blobs if the placement or the devices have changed."""
-        members = self._ports.members
         self._removal.is_settled()
         lost_devices = self._ports.local.lost_devices()
         has_changed = self._comparison.follow_placement()
@@ -248,14 +290,27 @@ class ReplicaRepairer:
             self._lost_devices = lost_devices
             self._needs_comparison = has_changed = True
         if has_changed:
+            self._unlisted = None
             # The fragments are verified once more later, when all nodes know the change.
             self._is_inconclusive, self._verified_s = True, self._ports.clock.monotonic_s()
             self._report_missing()
+        self._follow_peers()
+        self._is_inconclusive |= not is_current
+
+    def _follow_peers(self) -> None:
         # A node that was out of contact may have built the same fragment number as this node.
-        unreachable = {peer.name for peer in members.peers if peer.is_unreachable}
-        if self._unreachable - unreachable or not is_current:
+        unreachable = {peer.name for peer in self._ports.members.peers if peer.is_unreachable}
+        if self._unreachable - unreachable:
             self._is_inconclusive = True
         self._unreachable = unreachable
+
+    def _follow_overflow(self) -> None:
+        """Keeps an estimate of the blobs that do not fit into the list of missing blobs."""
+        ports = self._ports
+        if len(self._missing) < MISSING_MAX:
+            self._unlisted = None
+        elif self._unlisted is None and ports.is_current():
+            self._unlisted = UnlistedBytes(ports.local, ports.members, ports.index, self._missing)
 
     def _report_missing(self) -> None:
         size_bytes = sum(each.size_bytes for each in self._missing.values())
@@ -263,6 +318,27 @@ class ReplicaRepairer:
         is_counted = is_counted and not self._has_dropped and len(self._missing) < MISSING_MAX
         placement = self._comparison.map.fingerprint if is_counted else None
         self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
+        self._reported_s = self._ports.clock.monotonic_s()
+        self._ports.observer.progressed(self._progress(is_counted=is_counted))
+
+    def _report_if_due(self) -> None:
+        if self._ports.clock.monotonic_s() - self._reported_s >= _REPORT_INTERVAL_S:
+            self._report_missing()
+
+    def _progress(self, *, is_counted: bool) -> RepairProgress:
+        unlisted_bytes = 0 if is_counted else None
+        if self._unlisted is not None:
+            unlisted_bytes = self._unlisted.size_bytes
+        elif is_counted and not self._missing:
+            self._rate.reset()
+            return RepairProgress(0)
+        written_bytes, listed_bytes = self._fetcher.unfinished_bytes, self._missing.estimate_bytes()
+        rate = self._rate.update(self._reported_s, self.repaired_bytes + written_bytes)
+        if listed_bytes is None or unlisted_bytes is None or self._has_dropped:
+            return RepairProgress()
+        # Only a complete count can show that nothing remains.
+        remaining_bytes = max(0, listed_bytes + unlisted_bytes - written_bytes) or None
+        return RepairProgress(remaining_bytes, rate, self._ports.clock.wall_ms() if rate else 0)
 
     # --- Blobs referenced by the log
 
@@ -323,7 +399,7 @@ class ReplicaRepairer:
             self._ports.cursors.save(CURSOR_NAME, position)
             self._saved_position, self._saved_s = position, now_s
 
-    def _inspect_due(self, queue: deque[_WantedBlob]) -> Iterator[int]:
+    def _inspect_due(self, queue: deque[WantedBlob]) -> Iterator[int]:
         """Checks whether each queued blob has arrived, once its grace period has expired."""
         now_s = self._ports.clock.monotonic_s()
         while queue and queue[0].due_s <= now_s:
@@ -334,18 +410,22 @@ class ReplicaRepairer:
             # replace it.
             is_known = not wanted.sequence_number and wanted.blob_id in self._missing
             if not is_known and self._ports.members.should_hold_blob(wanted.blob_id):
-                self._inspect(wanted)
+                self._inspect(wanted, self._stored_number(wanted.blob_id))
             queue.popleft()
             yield _CHECK_COST_BYTES
 
-    def _inspect(self, wanted: _WantedBlob) -> None:
-        """Records a blob as missing if this node lacks it.
+    def _stored_number(self, blob_id: BlobId) -> int | None:
+        return stored_fragment_number(self._ports.local, blob_id)
+
+    def _inspect(self, wanted: WantedBlob, number: int | None) -> None:
+        """Records a blob as missing if this node has no fragment number for it.
 
         If the local fragment may be a duplicate, it is queued for a check against the other
         holders.
         """
         blob_id = wanted.blob_id
-        number = stored_fragment_number(self._ports.local, blob_id)
+        if self._unlisted is not None:
+            self._unlisted.exclude(blob_id)
         if number is None:
             self._missing[blob_id] = wanted
         elif number != REPLICA and self._needs_census(blob_id, number):
@@ -375,7 +455,7 @@ class ReplicaRepairer:
             if census.unreachable - self._unreachable:
                 self._is_inconclusive = True
             if self._number_to_build(census) is not None or census.is_lost:
-                self._missing.setdefault(census.blob_id, _WantedBlob(census.blob_id))
+                self._missing.setdefault(census.blob_id, WantedBlob(census.blob_id))
 
     def _number_to_build(self, census: Census) -> int | None:
         members = self._ports.members
@@ -393,9 +473,12 @@ class ReplicaRepairer:
         self._start_due_sweeps()
         while comparison.is_running and len(self._missing) < MISSING_MAX:
             if comparison.map is not self._ports.members.map:
-                return  # The next pass adds the affected groups, which may be more urgent.
+                break  # The next pass adds the affected groups, which may be more urgent.
             comparison.advance(self._inspect_reference)
+            if len(self._unopened) >= min(BLOBS_PER_CENSUS, MISSING_MAX - len(self._missing)):
+                yield from self._inspect_unopened()
             yield _CHECK_COST_BYTES
+        yield from self._inspect_unopened()
 
     def _start_due_sweeps(self) -> None:
         comparison, now_s = self._comparison, self._ports.clock.monotonic_s()
@@ -406,13 +489,26 @@ class ReplicaRepairer:
             comparison.compare_all(is_routine=not (self._needs_comparison or self._has_dropped))
             self._needs_comparison = self._has_dropped = False
             self._compared_s = self._verified_s = now_s
+            self._unlisted = None
         elif is_idle and self._is_inconclusive and now_s - self._verified_s >= RETRY_S:
             comparison.compare_irregular()
             self._is_inconclusive, self._verified_s = False, now_s
 
     def _inspect_reference(self, blob_id: BlobId) -> None:
-        if blob_id not in self._missing:
-            self._inspect(_WantedBlob(blob_id))
+        if blob_id in self._missing:
+            return
+        if self._is_queue_shared and coding_of(blob_id) is not None:
+            self._unopened.append(blob_id)
+        else:
+            self._inspect(WantedBlob(blob_id), self._stored_number(blob_id))
+
+    def _inspect_unopened(self) -> Iterator[int]:
+        """Opens fragments concurrently, because the seeks of intact disks would delay a rebuild."""
+        numbers = yield from self._map(self._stored_number, self._unopened)
+        for blob_id, number in zip(self._unopened, numbers, strict=True):
+            if blob_id not in self._missing:
+                self._inspect(WantedBlob(blob_id), number)
+        self._unopened.clear()
 
     # --- Fetching
 
@@ -423,16 +519,11 @@ class ReplicaRepairer:
         can be tried. A later comparison finds the dropped blobs again.
         """
         missing_count = len(self._missing)
-        all_missing = list(self._missing)
-        for start in range(0, len(all_missing), IDS_PER_REQUEST_MAX):
-            page = all_missing[start : start + IDS_PER_REQUEST_MAX]
-            yield from self._fetch_batches(page)
-            rest = [blob_id for blob_id in page if blob_id in self._missing]
-            for first in range(0, len(rest), BLOBS_PER_CENSUS):
-                yield from self._fetch_after_census(rest[first : first + BLOBS_PER_CENSUS])
-                if self._comparison.map is not self._ports.members.map:
-                    break
-            self._report_missing()
+        if missing_count > BLOBS_PER_CENSUS:
+            yield from self._survey()
+        self._untried = dict.fromkeys(self._missing)
+        while self._untried:
+            yield from self._fetch_untried()
             if self._comparison.map is not self._ports.members.map:
                 return  # The next pass plans for the new placement.
         if MISSING_MAX <= missing_count == len(self._missing):
@@ -441,6 +532,46 @@ class ReplicaRepairer:
             self._compared_s = min(
                 self._compared_s, self._ports.clock.monotonic_s() - COMPARISON_INTERVAL_S + RETRY_S
             )
+
+    def _survey(self) -> Iterator[int]:
+        """Finds out the redundancy and the size of the blobs that are new in the list."""
+        runs = self._missing.unsurveyed()
+        for start in range(0, len(runs), BLOBS_PER_CENSUS):
+            page = runs[start : start + BLOBS_PER_CENSUS]
+            censuses = yield from self._take_census([run[0].blob_id for run in page])
+            for run, census in zip(page, censuses, strict=True):
+                for wanted in run:
+                    wanted.survey = census
+            yield len(page) * _CHECK_COST_BYTES
+
+    def _rank_untried(self) -> list[list[BlobId]]:
+        """Groups the untried blobs by redundancy, and records which of them have no spare."""
+        levels = self._missing.by_spare_count(self._untried, self._ports.members, self._unreachable)
+        self._at_risk = set(levels.get(0, ()))
+        # A single census orders a short list more accurately.
+        is_short = len(self._untried) <= BLOBS_PER_CENSUS
+        return [list(self._untried)] if is_short else list(levels.values())
+
+    def _is_outdated(self, unreachable: set[str]) -> bool:
+        """Returns whether the placement has changed, or a further node has become unreachable."""
+        self._follow_peers()
+        is_same_map = self._comparison.map is self._ports.members.map
+        return not (is_same_map and self._unreachable <= unreachable)
+
+    def _fetch_untried(self) -> Iterator[int]:
+        """Repairs blobs in order of redundancy, until that order is outdated."""
+        unreachable = self._unreachable
+        for level in self._rank_untried():
+            for start in range(0, len(level), IDS_PER_REQUEST_MAX):
+                page = level[start : start + IDS_PER_REQUEST_MAX]
+                yield from self._fetch_batches(page)
+                rest = [blob_id for blob_id in page if blob_id in self._missing]
+                for first in range(0, len(rest) or 1, BLOBS_PER_CENSUS):
+                    if self._unlisted is not None:
+                        yield from self._unlisted.advance()
+                    yield from self._fetch_after_census(rest[first : first + BLOBS_PER_CENSUS])
+                    if self._is_outdated(unreachable):
+                        return
 
     def _fetch_batches(self, blob_ids: Sequence[BlobId]) -> Iterator[int]:
         """Fetches small replicas in batches, without first asking which nodes have them.
@@ -464,50 +595,66 @@ class ReplicaRepairer:
                 by_group[group] = self._fetcher.likely_sources(blob_id) if is_local else []
             if self._missing[blob_id].size_bytes <= CHUNK_SIZE_BYTES:
                 sources[blob_id] = by_group[group]
-        yield from self._fetcher.fetch_batches(sources, self._record_stored)
+        for cost_bytes in self._fetcher.fetch_batches(sources, self._record_stored):
+            self._report_if_due()
+            yield cost_bytes
 
     def _fetch_after_census(self, blob_ids: Sequence[BlobId]) -> Iterator[int]:
-        censuses = self._take_census(blob_ids)
+        censuses = yield from self._take_census(blob_ids)
+        self._follow_peers()
+        unreachable, fetchable = self._unreachable, []
         for census in censuses:
-            wanted = self._missing[census.blob_id]
-            wanted.size_bytes = census.size_bytes or wanted.size_bytes
+            if self._should_fetch(census):
+                fetchable.append(census)
+            else:
+                self._record_tried(census.blob_id)
         self._report_missing()
-        censuses.sort(key=lambda each: (each.spare_count, not is_small_replica(each)))
         batch_size_max = (
             BLOBS_PER_CENSUS if self._fetcher.supports_batches else PARALLEL_FETCHES_MAX
         )
-        batch: list[Census] = []
-        for census in filter(self._should_fetch, censuses):
-            is_small = is_small_replica(census)
-            has_same_redundancy = bool(batch) and batch[0].spare_count == census.spare_count
-            if batch and not (is_small and has_same_redundancy and len(batch) < batch_size_max):
-                yield from self._fetch_small(batch)
-                batch = []
-            if is_small:
-                batch.append(census)
-            else:
-                yield from self._fetch(census)
-        yield from self._fetch_small(batch)
+        for spare_count in sorted({each.spare_count for each in fetchable}):
+            level = [each for each in fetchable if each.spare_count == spare_count]
+            small = list(filter(is_small_replica, level))
+            for start in range(0, len(small), batch_size_max):
+                yield from self._fetch_small(small[start : start + batch_size_max])
+            yield from self._transfer([each for each in level if each.blob_id in self._missing])
+            if self._is_outdated(unreachable):
+                return
 
-    def _take_census(self, blob_ids: Sequence[BlobId]) -> list[Census]:
+    def _take_census(self, blob_ids: Sequence[BlobId]) -> Generator[int, None, list[Census]]:
         """Finds out which nodes have each blob.
 
         The nodes most likely to have a blob are asked first. The remaining nodes are asked only if
         those responses are not enough to plan the blob's repair.
         """
-        local, members = self._ports.local, self._ports.members
         likely = {blob_id: self._likely_nodes(blob_id) for blob_id in blob_ids}
-        censuses = take_census(local, members, blob_ids, lambda name, each: name in likely[each])
+        censuses = [Census(blob_id) for blob_id in blob_ids]
+        yield from self._query_nodes(censuses, lambda name, each: name in likely[each])
         inconclusive = [census for census in censuses if not self._is_sufficient(census)]
-        extra_censuses = take_census(
-            local,
-            members,
-            [each.blob_id for each in inconclusive],
-            lambda name, blob: name not in likely[blob],
-        )
-        for census, rest in zip(inconclusive, extra_censuses, strict=True):
-            census.add(rest)
+        yield from self._query_nodes(inconclusive, lambda name, each: name not in likely[each])
+        for census in censuses:
+            wanted = self._missing[census.blob_id]
+            wanted.survey, wanted.size_bytes = census, census.size_bytes or wanted.size_bytes
+            if census.spare_count == 0:
+                self._at_risk.add(census.blob_id)
+            else:
+                self._at_risk.discard(census.blob_id)
         return censuses
+
+    def _query_nodes(
+        self, censuses: Sequence[Census], is_requested: Callable[[str, BlobId], bool]
+    ) -> Iterator[int]:
+        """Queries the nodes concurrently, and adds their responses to the censuses."""
+        local, members = self._ports.local, self._ports.members
+        by_blob = {census.blob_id: census for census in censuses}
+
+        def query(node: str) -> list[Census]:
+            blob_ids = [each for each in by_blob if is_requested(node, each)]
+            return take_census(local, members, blob_ids, lambda name, _: name == node)
+
+        nodes = [members.local_name, *(peer.name for peer in members.peers)] if censuses else []
+        for response in itertools.chain.from_iterable((yield from self._map(query, nodes))):
+            by_blob[response.blob_id].add(response)
 
     def _likely_nodes(self, blob_id: BlobId) -> set[str]:
         members = self._ports.members
@@ -574,28 +721,45 @@ class ReplicaRepairer:
         for census in censuses:
             if census.blob_id in stored:
                 self._record_stored(census.blob_id, census.size_bytes)
-            else:
-                yield from self._fetch(census)
 
-    def _fetch(self, census: Census) -> Iterator[int]:
-        is_replica = coding_of(census.blob_id) is None
-        fetch = self._fetcher.fetch_replica if is_replica else self._build_fragment
-        if (yield from fetch(census)):
-            self._record_stored(census.blob_id, census.size_bytes)
-        else:
-            self._missing[census.blob_id].has_failed = True
+    def _transfer(self, censuses: Sequence[Census]) -> Iterator[int]:
+        """Copies or rebuilds blobs through the queue, until their order is outdated."""
+        outcomes: deque[tuple[Census, bool]] = deque()
+
+        def transfer(census: Census) -> Iterator[int]:
+            is_replica = coding_of(census.blob_id) is None
+            fetch = self._fetcher.fetch_replica if is_replica else self._build_fragment
+            outcomes.append((census, (yield from fetch(census))))
+
+        unreachable = self._unreachable
+        for cost_bytes in self._run_queued(map(transfer, censuses)):
+            yield cost_bytes
+            while outcomes:
+                census, is_stored = outcomes.popleft()
+                if is_stored:
+                    self._record_stored(census.blob_id, census.size_bytes)
+                else:
+                    self._missing[census.blob_id].has_failed = True
+                    self._record_tried(census.blob_id)
+            if self._is_outdated(unreachable):
+                self.queue.cancel_waiting()
+            if self._unreachable != unreachable:
+                unreachable = self._unreachable
+                self._rank_untried()
+            self._report_if_due()
 
     def _build_fragment(self, census: Census) -> Generator[int, None, bool]:
         """Builds a fragment that no other holder has.
 
         If this node's old fragment also exists elsewhere, the local copy is deleted only after the
-        new fragment is complete.
+        new fragment is complete. Several threads may build fragments of different blobs.
         """
         members, blob_id = self._ports.members, census.blob_id
         cluster_map, number = members.map, self._number_to_build(census)
         has_duplicate = members.local_name in census.fragment_numbers
-        if number is None or (has_duplicate and not self._removal.is_settled()):
-            return False
+        with self._ports.lock:
+            if number is None or (has_duplicate and not self._removal.is_settled()):
+                return False
 
         def may_store() -> bool:
             if members.map is not cluster_map:
@@ -611,10 +775,16 @@ class ReplicaRepairer:
 
     def _record_stored(self, blob_id: BlobId, size_bytes: int) -> None:
         self._ports.observer.fetched(size_bytes)
+        self.repaired_bytes += size_bytes
         del self._missing[blob_id]
+        self._record_tried(blob_id)
+
+    def _record_tried(self, blob_id: BlobId) -> None:
+        self._untried.pop(blob_id, None)
+        self._at_risk.discard(blob_id)
 
 
-def _referenced_by(entry: LogEntry, due_s: float) -> Iterator[_WantedBlob]:
+def _referenced_by(entry: LogEntry, due_s: float) -> Iterator[WantedBlob]:
     """Yields the new blobs that a command references, skipping any that it reuses."""
     command = decode_command(entry.payload)
     extents: Sequence[Extent] = ()
@@ -632,4 +802,4 @@ def _referenced_by(entry: LogEntry, due_s: float) -> Iterator[_WantedBlob]:
             pass
     for extent in extents:
         blob_id = BlobId(extent.blob_id)
-        yield _WantedBlob(blob_id, entry.sequence_number, due_s, extent.size_bytes)
+        yield WantedBlob(blob_id, entry.sequence_number, due_s, extent.size_bytes)

@@ -10,8 +10,11 @@ from typing_extensions import override
 
 from rucket.daemon.telemetry.access_log import FLUSH_INTERVAL_S, AccessLog
 from rucket.daemon.telemetry.rejected_requests import AuthFailureLog
+from rucket.model.latency_histogram import bucket_of
 from rucket.observe.log import process_name
+from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics
+from rucket.observe.readings import INTERNAL_OPERATIONS
 from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 if TYPE_CHECKING:
@@ -41,6 +44,7 @@ class RequestRecorder(RequestObserver):
     ) -> None:
         self._clock = clock
         self._metrics = RequestMetrics()
+        self._latencies = process_metrics().own_latencies
         self._access_log = AccessLog(clock, process_name(), pretty=pretty) if log_requests else None
         self._bucket_logs = bucket_logs
         self._auth_failures = AuthFailureLog()
@@ -70,6 +74,9 @@ class RequestRecorder(RequestObserver):
                 report.response_bytes,
                 report.error_code,
             )
+            if report.operation not in INTERNAL_OPERATIONS:
+                size_bytes = report.request_bytes + report.response_bytes
+                self._latencies[bucket_of(report.method, report.duration_s, size_bytes)] += 1
             if report.error_code:
                 self._auth_failures.record(report)
             if self._access_log is not None and report.operation not in QUIET_OPERATIONS:

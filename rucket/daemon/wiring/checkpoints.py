@@ -8,9 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.checkpoints import CheckpointJob
-from rucket.jobs.throttle import pause_s
+from rucket.jobs.throttle import Pacer
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
+from rucket.runtime.system import SystemClock
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.wal.reader import log_bytes_after, log_start
 
@@ -46,8 +47,7 @@ class CheckpointThrottle:
 
     def __init__(self, index_path: str, bytes_per_s_max: int, throttle: Throttle) -> None:
         self._wal_path = index_path + _WAL_SUFFIX
-        self._bytes_per_s_max = bytes_per_s_max
-        self._throttle = throttle
+        self._pacer = Pacer(SystemClock(), bytes_per_s_max, throttle)
         self._cancelled = threading.Event()
 
     def cancel(self) -> None:
@@ -61,9 +61,7 @@ class CheckpointThrottle:
             CheckpointCancelledError: `cancel` was called.
         """
         is_wal_too_large = file_size_bytes(self._wal_path) > INDEX_WAL_BYTES_MAX
-        delay_s = (
-            0.0 if is_wal_too_large else pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
-        )
+        delay_s = 0.0 if is_wal_too_large else self._pacer.pause_s(size_bytes)
         if self._cancelled.wait(delay_s):
             raise CheckpointCancelledError("the process is stopping")
 

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from contextlib import AbstractContextManager
 
+    from rucket.cluster.members import Members
     from rucket.config.notifications import (
         AmqpTargetSettings,
         KafkaTargetSettings,
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.datadir.host import Host
     from rucket.jobs.event_delivery import EventSink
+    from rucket.jobs.governor import ClientLatencies
     from rucket.jobs.throttle import Throttle
     from rucket.ports.audit import AuditSink
     from rucket.ports.backup_target import BackupTarget
@@ -94,6 +96,10 @@ class JobResources(ExitStack):
     @abstractmethod
     def pace_checkpoints(self, throttle: Throttle) -> Callable[[int], None]:
         """Returns the function that delays a checkpoint after it has written some bytes."""
+
+    @abstractmethod
+    def client_latencies(self, members: Members | None) -> ClientLatencies:
+        """Returns the source of the request latencies on this node and its peers."""
 
     @abstractmethod
     def try_lock_for_gc(self) -> AbstractContextManager[bool]:

@@ -21,6 +21,7 @@ from rucket.daemon.wiring.bucket_replication import build_replication
 from rucket.daemon.wiring.checkpoints import build_checkpoints
 from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
 from rucket.daemon.wiring.notifications import build_notification_jobs
+from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.regions import build_streams
 from rucket.daemon.wiring.replicas import (
     build_missing_replica_counter,
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.daemon.wiring.regions import StreamParts
     from rucket.daemon.wiring.replicas import ReplicaParts
+    from rucket.jobs.governor import Governor
     from rucket.jobs.runner import Job
     from rucket.jobs.scrubbing import IndexRepairer
     from rucket.jobs.stream_backlog import BacklogWatch
@@ -98,6 +100,8 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     """Builds the jobs and monitors that the settings call for, without starting them."""
     context, cluster, resources = ports.context, ports.cluster, ports.resources
     throttle = Throttle(context.clock, resources.threads, settings.jobs.max_bytes_per_s)
+    members = None if cluster is None else cluster.members
+    governor = build_governor(resources, members)
     replication, backlogs = build_replication(settings, context, resources)
     streams = build_streams(settings, ports)
     backlogs += [each.backlog for each in streams]
@@ -113,12 +117,13 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             freshness,
             resources,
             ports.observers.repair,
+            governor,
         )
 
     jobs = [
         build_garbage_job(settings, ports),
         orphans_job(context),
-        *build_compactions(settings, ports, throttle),
+        *build_compactions(settings, ports, throttle, governor),
         build_checkpoints(settings, ports.commits, throttle, resources),
         build_lifecycle_job(settings, ports, streams),
         build_log_delivery(context, resources).job(),
@@ -126,7 +131,6 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     ]
     if settings.storage.scrub.enabled:
         replace = None if repair is None else repair.repairer.queue_repair
-        members = None if cluster is None else cluster.members
         report_missing = None if repair is None else repair.repairer.queue_check
         scrubber = build_scrubber(
             settings, context, replace, throttle, resources, index_repair, members, report_missing
@@ -142,9 +146,12 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     if settings.backup.target:
         jobs.append(build_backup_job(settings, ports))
     monitors = _local_monitors(ports, freshness, backlogs)
+    monitors.append(("governor", governor.run))
     monitors += [("audit-backlog", each.watch) for each in audits]
     if cluster is not None and repair is not None:
-        jobs += _cluster_jobs(settings, ports, cluster.members, repair, throttle, freshness)
+        jobs += _cluster_jobs(
+            settings, ports, cluster.members, repair, throttle, governor, freshness
+        )
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
     stored_region = context.index.read(stored_region_name)
     if streams or stored_region:
@@ -160,6 +167,7 @@ def _cluster_jobs(
     members: Members,
     repair: ReplicaParts,
     throttle: Throttle,
+    governor: Governor,
     freshness: IndexFreshness,
 ) -> list[Job]:
     """Builds the jobs that only the nodes of a cluster run."""
@@ -172,7 +180,15 @@ def _cluster_jobs(
     return [
         *repair.jobs,
         build_missing_replica_counter(local, members, context.tasks, repair.metrics, resources),
-        ReencodeJob(context, layout_check, repair.metrics, rate, throttle, widening=widening).job(),
+        ReencodeJob(
+            context,
+            layout_check,
+            repair.metrics,
+            rate,
+            throttle,
+            widening=widening,
+            governor=governor,
+        ).job(),
         MissedDeletions(context, resources.open_log(), lambda: members.peers, freshness).job(),
     ]
 

@@ -27,12 +27,14 @@ from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.wiring.listeners import serve_nodes
+from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.monitoring_files import MonitoringFiles
 from rucket.datadir.run_files import absent_replicas_file, jobs_file, repair_work_file
 from rucket.devices.node_devices import DeviceWatch
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import PacedCompaction
+from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.bind_address import parse_bind_address
 from rucket.model.link_messages import LINK_VERSION
 from rucket.net.cluster.member_identity import server_name
@@ -62,6 +64,7 @@ if TYPE_CHECKING:
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.datadir.run_files import RunFile
+    from rucket.jobs.governor import Governor
     from rucket.jobs.runner import Job
     from rucket.jobs.throttle import Throttle
     from rucket.model.health import Health
@@ -84,8 +87,6 @@ _RETRY_S: Final = 5.0
 """The retry delay is short, even on a full disk, because data is at risk while replicas are
 missing, and because the removal of surplus replicas frees space.
 """
-
-_COUNTING_BYTES_PER_S: Final = 64 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,6 +249,7 @@ def build_replica_repair(
     is_current: Callable[[], bool],
     resources: JobResources,
     create_metrics: Callable[..., RepairMetrics] = RepairMetrics,
+    governor: Governor | None = None,
 ) -> ReplicaParts:
     """Builds the jobs that repair missing replicas and remove surplus replicas.
 
@@ -268,6 +270,7 @@ def build_replica_repair(
         observer=metrics,
         clock=resources.host.clock,
         is_current=is_current,
+        lock=resources.threads.lock(),
     )
     repairer = ReplicaRepairer(ports)
     surplus_remover = SurplusReplicaRemover(
@@ -282,11 +285,20 @@ def build_replica_repair(
             is_current=is_current,
         )
     )
-    bytes_per_s_max = settings.cluster.repair_max_bytes_per_s
-    repair = PacedCompaction(tasks, [repairer], bytes_per_s_max, _IDLE_INTERVAL_S, throttle)
-    surplus = PacedCompaction(tasks, [surplus_remover], bytes_per_s_max, _IDLE_INTERVAL_S, throttle)
+    rate, clock = settings.cluster.repair_max_bytes_per_s, resources.host.clock
+    governor = governor or build_governor(resources, members)
+    threads = resources.create_tasks(governor.intensity_max)
+    repair = RepairJob(threads, clock, repairer, governor, throttle, rate, _IDLE_INTERVAL_S)
+    surplus = PacedCompaction(
+        tasks,
+        [surplus_remover],
+        rate or CHECKING_BYTES_PER_S,
+        _IDLE_INTERVAL_S,
+        throttle,
+        clock=clock,
+    )
     jobs = [
-        repair.job(JobName.REPAIR, _RETRY_S, yields=True),
+        repair.job(_RETRY_S),
         replace(
             surplus.job(JobName.SURPLUS, _RETRY_S, yields=True), run_now=surplus_remover.run_now
         ),
@@ -309,5 +321,7 @@ def build_missing_replica_counter(
     counter = MissingReplicaCounter(
         members, resources.open_index(), needs_reencoding, metrics, resources.host.clock
     )
-    paced_counter = PacedCompaction(tasks, [counter], _COUNTING_BYTES_PER_S, _IDLE_INTERVAL_S)
+    paced_counter = PacedCompaction(
+        tasks, [counter], CHECKING_BYTES_PER_S, _IDLE_INTERVAL_S, clock=resources.host.clock
+    )
     return paced_counter.job(JobName.ABSENT_REPLICAS)

@@ -14,11 +14,13 @@ from rucket.datadir.key_registry import KeyRegistry
 from rucket.devices.node_devices import (
     DeviceCompaction,
     DeviceDrainer,
+    DeviceWatch,
     open_node_devices,
 )
 from rucket.jobs.backups import BackupSchedule
 from rucket.jobs.blob_scrubbing import HeldBlobs
 from rucket.jobs.compaction import PacedCompaction, referenced_blobs
+from rucket.jobs.concurrent_steps import CONCURRENCY_MAX
 from rucket.jobs.garbage import GarbageCollector, garbage_job
 from rucket.jobs.key_rotation import rotation_job
 from rucket.jobs.lifecycle import LifecyclePass
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.daemon.wiring.regions import StreamParts
+    from rucket.jobs.governor import Governor
     from rucket.jobs.runner import Job
     from rucket.jobs.scrubbing import IndexRepairer
     from rucket.jobs.throttle import Throttle
@@ -123,6 +126,7 @@ def build_scrubber(
     devices = open_node_devices(
         directory, settings.storage, has_peers=settings.cluster.is_enabled, host=resources.host
     )
+    has_several_devices = len(devices.by_number) > 1
     ports = ScrubPorts(
         index=index,
         index_problems=lambda: index.structure_problems(_STRUCTURE_CHECKED_BYTES_MAX),
@@ -141,7 +145,8 @@ def build_scrubber(
         ),
         held=None if replace is None else HeldBlobs(index, devices.blobs.list_ids),
         may_be_unlisted=lambda blob_id: replace is not None and is_packed(blob_id),
-        tasks=context.tasks,
+        tasks=resources.create_tasks(CONCURRENCY_MAX) if has_several_devices else context.tasks,
+        device_of=devices.blobs.device_of if has_several_devices else None,
         clock=context.clock,
         cursors=ScrubCursorFile(resources.disk, directory.scrub_cursor),
         quarantine=devices.quarantine,
@@ -152,8 +157,13 @@ def build_scrubber(
         else 0.0,
         index_repair=index_repair,
     )
-    scrub = settings.storage.scrub
-    pace = ScrubPace(scrub.cycle_days * _SECONDS_PER_DAY, scrub.max_bytes_per_s, throttle)
+    scrub, views = settings.storage.scrub, DeviceWatch(directory.root, resources.disk)
+    pace = ScrubPace(
+        scrub.cycle_days * _SECONDS_PER_DAY,
+        scrub.max_bytes_per_s,
+        throttle,
+        lambda: sum(each.used_bytes for each in views()),
+    )
     return Scrubber(ports, pace)
 
 
@@ -173,7 +183,9 @@ def build_master_key_watch(ports: JobPorts) -> MasterKeyWatch:
     return MasterKeyWatch(ports.context, registry, MasterKeyMetrics())
 
 
-def build_compactions(settings: Settings, ports: JobPorts, throttle: Throttle) -> list[Job]:
+def build_compactions(
+    settings: Settings, ports: JobPorts, throttle: Throttle, governor: Governor | None = None
+) -> list[Job]:
     """Builds the jobs that free space: compaction and, if any device is draining, the drain job."""
     devices, index = ports.devices, ports.resources.open_index()
     metrics = PackedMetrics()
@@ -197,16 +209,22 @@ def build_compactions(settings: Settings, ports: JobPorts, throttle: Throttle) -
     ]
     bytes_per_s_max = settings.storage.packed.compaction_max_bytes_per_s
     compaction = PacedCompaction(
-        ports.context.tasks, compactors, bytes_per_s_max, throttle=throttle
+        ports.context.tasks,
+        compactors,
+        bytes_per_s_max,
+        throttle=throttle,
+        clock=ports.context.clock,
     )
     jobs = [compaction.job(JobName.COMPACTION)]
     if devices.draining:
-        jobs.append(_build_drain(settings, ports, throttle))
+        jobs.append(_build_drain(settings, ports, throttle, governor))
     return jobs
 
 
-def _build_drain(settings: Settings, ports: JobPorts, throttle: Throttle) -> Job:
-    """Builds the job that drains devices, which is throttled in the same way as compaction."""
+def _build_drain(
+    settings: Settings, ports: JobPorts, throttle: Throttle, governor: Governor | None
+) -> Job:
+    """Builds the job that drains devices."""
     index, metrics = ports.resources.open_index(), DrainMetrics()
     drains = [
         DeviceDrainer(
@@ -219,9 +237,14 @@ def _build_drain(settings: Settings, ports: JobPorts, throttle: Throttle) -> Job
         for device in ports.devices.draining
     ]
     bytes_per_s_max = settings.storage.drain.max_bytes_per_s
-    return PacedCompaction(ports.context.tasks, drains, bytes_per_s_max, throttle=throttle).job(
-        JobName.DRAIN
-    )
+    return PacedCompaction(
+        ports.context.tasks,
+        drains,
+        bytes_per_s_max,
+        throttle=throttle,
+        clock=ports.context.clock,
+        governor=governor,
+    ).job(JobName.DRAIN)
 
 
 def build_backup_job(settings: Settings, ports: JobPorts) -> Job:

@@ -15,6 +15,7 @@ from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.datadir.gc_lock import GcLock
 from rucket.datadir.host import SYSTEM_HOST
+from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.net.http_client import HttpClient
 from rucket.net.http_peer import PooledPeer
 from rucket.net.notifications.reopening_sink import ReopeningSink
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from contextlib import AbstractContextManager
 
+    from rucket.cluster.members import Members
     from rucket.config.notifications import (
         AmqpTargetSettings,
         KafkaTargetSettings,
@@ -76,6 +78,11 @@ class SystemResources(JobResources):
         pace = CheckpointThrottle(self.directory.index, bytes_per_s_max, throttle)
         self.callback(pace.cancel)  # interrupts a checkpoint in progress
         return pace
+
+    @override
+    def client_latencies(self, members: Members | None) -> ClusterMonitoring:
+        files = MonitoringFiles(self.directory, self.host.clock)
+        return ClusterMonitoring(self.settings.cluster.node_id, files, members)
 
     @override
     def try_lock_for_gc(self) -> AbstractContextManager[bool]:

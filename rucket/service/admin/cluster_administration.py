@@ -19,6 +19,7 @@ from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE, MemberView, NodeWork
 from rucket.ports.index import Table
 from rucket.service.admin.node_safety import Check, check_nodes
+from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
 from rucket.service.admin.upgrades import upgrade_of
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
@@ -61,6 +62,7 @@ class NodeView(msgspec.Struct, frozen=True):
         is_counting: Whether the node is still measuring its backlog. If so, `work` is only a lower
             bound.
         is_out, maintenance_until_ms: See `rucket.model.records.ClusterNode`.
+        repair: The remaining bytes and time of the node's repair.
     """
 
     name: str
@@ -76,6 +78,7 @@ class NodeView(msgspec.Struct, frozen=True):
     is_out: bool = False
     maintenance_until_ms: int = 0
     is_counting: bool = False
+    repair: RepairForecast = RepairForecast()
 
 
 class PlacementView(msgspec.Struct, frozen=True):
@@ -112,11 +115,13 @@ class Rebalance(msgspec.Struct, frozen=True):
         nodes: The backlog of each node. See `rucket.ports.cluster.RepairBacklog.backlogs`.
         counting: The nodes that are still measuring their backlog, so their figures are only lower
             bounds.
+        repair: The remaining bytes and time of each node's repair.
     """
 
     is_paused: bool
     nodes: dict[str, NodeWork]
     counting: tuple[str, ...] = ()
+    repair: dict[str, RepairForecast] = {}
 
 
 def cluster_of(context: ServiceContext) -> tuple[Cluster, RepairBacklog]:
@@ -197,6 +202,7 @@ async def list_nodes(context: ServiceContext) -> list[NodeView]:
             node.is_out,
             node.maintenance_until_ms,
             is_counting=backlog is None or backlog.is_counting,
+            repair=forecast_repair(context, backlog.progress) if backlog else RepairForecast(),
         )
         for member in (*view.members, *unseen)
         for node in [known.get(member.name) or ClusterNode(member.name, "")]
@@ -415,6 +421,7 @@ async def get_rebalance(context: ServiceContext) -> Rebalance:
         is_paused,
         {name: backlog.work for name, backlog in backlogs.items()},
         tuple(name for name, backlog in backlogs.items() if backlog.is_counting),
+        {name: forecast_repair(context, backlog.progress) for name, backlog in backlogs.items()},
     )
 
 

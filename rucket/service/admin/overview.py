@@ -18,6 +18,7 @@ from rucket.ports.cluster import UNREACHABLE
 from rucket.ports.monitoring import NodeStatus, Severity
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
+from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
 from rucket.service.geo.status import view_regions
 from rucket.state.rows import cluster_nodes
 
@@ -57,6 +58,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
         role: leader, follower or learner. Empty if the role is unknown or the server is standalone.
         membership: member or leaving.
         maintenance_until_ms: The end of the current maintenance window, if there is one.
+        repair: The remaining bytes and time, or None if the node knows of no missing blobs.
     """
 
     name: str
@@ -76,6 +78,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
     used_bytes: int | None = None
     capacity_bytes: int | None = None
     devices: tuple[DeviceView, ...] = ()
+    repair: RepairForecast | None = None
 
 
 class Overview(msgspec.Struct, frozen=True):
@@ -226,6 +229,7 @@ def _node(
         used_bytes=sum(each.used_bytes for each in status.devices),
         capacity_bytes=sum(each.used_bytes + each.free_bytes for each in status.devices),
         devices=status.devices,
+        repair=None if status.repair is None else forecast_repair(context, status.repair),
     )
 
 

@@ -28,14 +28,18 @@ class PassRunner:
         self._start_pass = start_pass
         self._running: Iterator[int] | None = None
 
-    def step(self) -> int:
-        """Advances the current pass and returns the number of bytes read and written."""
+    def step(self, should_stop: Callable[[], bool] = lambda: False) -> int:
+        """Advances the current pass and returns the number of bytes read and written.
+
+        Args:
+            should_stop: Returns whether to end the step early, after a unit of work.
+        """
         running, self._running = self._running or self._start_pass(), None
         self.is_complete = False
         cost_bytes = 0
         for cost in running:
             cost_bytes += cost
-            if cost_bytes >= BYTES_PER_STEP:
+            if cost_bytes >= BYTES_PER_STEP or should_stop():
                 self._running = running
                 return cost_bytes
         self.is_complete = True

@@ -17,8 +17,10 @@ from rucket.cluster.consensus import raft_log
 from rucket.cluster.fragments import open_fragments
 from rucket.cluster.log import catch_up, raft_log_storage
 from rucket.daemon.membership import index_freshness
-from rucket.jobs import compaction, garbage, missed_deletions, reencoding
+from rucket.jobs import compaction, garbage, governor, missed_deletions, reencoding, repair
+from rucket.model import work_queue
 from rucket.service.s3 import ingest
+from rucket.store.blobs import passes
 from rucket.wire.sigv4 import header_auth
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.transfers.limits import TRANSFER_LIMITS
@@ -40,6 +42,13 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (replica_repair, "IN_FLIGHT_GRACE_MS", 1000),
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),
+        (replica_repair, "BLOBS_PER_CENSUS", 8),
+        (passes, "BYTES_PER_STEP", 32 * 1024),
+        (work_queue, "BYTES_PER_STEP", 1),  # Transfers interleave, and faults strike in between.
+        (repair, "STEP_S", 0.05),
+        (governor, "CAUTIOUS_INTENSITY", 3.0),  # Most simulated repairs end before the first poll.
+        (governor, "BASELINE_S", 0.2),
+        (governor, "PAUSE_S_MAX", 0.05),
         (group_census, "DIGEST_BLOBS_MIN", 1),
         (group_references, "INITIAL_ROW_COUNT", 4),
         (group_references, "LOOKAHEAD_SLICES", 2),

@@ -110,6 +110,9 @@ class Keeping:
         self.missing = blob_count, size_bytes
         self.is_counted = counted_placement == self.members.map.fingerprint
 
+    def progressed(self, progress) -> None:
+        self.progress = progress
+
     def are_unrecoverable(self, blob_count: int) -> None:
         self.unrecoverable_count = blob_count
 

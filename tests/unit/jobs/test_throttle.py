@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from rucket.jobs.compaction import PacedCompaction
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.throttle import Pacer, Throttle
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system_threads import SystemThreads
 from tests.unit.fakes import FakeClock
@@ -53,3 +53,16 @@ def test_the_lower_of_both_rates_holds() -> None:
 
     assert asyncio.run(pauses(50, 100)) == [2.0, 2.0]
     assert asyncio.run(pauses(1000, 100)) == [1.0, 2.0]
+
+
+@pytest.mark.parametrize(("own", "common"), [(100, 0), (0, 100), (100, 100)])
+def test_the_time_spent_working_is_deducted_from_the_pause(own: int, common: int) -> None:
+    clock = FakeClock()
+    pacer = Pacer(clock, own, Throttle(clock, SystemThreads(), common))
+    pauses_s = []
+    for worked_ms in (250, 750, 5000, 0):
+        clock.now_ms += worked_ms
+        pauses_s.append(pacer.pause_s(100))
+        clock.now_ms += round(pauses_s[-1] * 1000)
+
+    assert pauses_s == pytest.approx([0.75, 0.25, 0, 1])

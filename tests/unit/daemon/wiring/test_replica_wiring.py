@@ -53,7 +53,8 @@ async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
     assert read(others, blob_id) == b"data"
     assert await tasks.run_blocking(members.peers[0].watermark_hlc) == 0
     assert [job.name for job in keeping.jobs] == ["repair", "surplus"]
-    assert all([(await job.step()).pause_s > 0 for job in keeping.jobs])
+    for job in keeping.jobs:
+        assert max([(await job.step()).pause_s for _ in range(3)]) >= 1
 
     resources.close()
     await tasks.run_blocking(cluster.close)

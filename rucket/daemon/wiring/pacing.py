@@ -1,0 +1,26 @@
+"""Builds the governor, which paces the jobs that move data."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.jobs.concurrent_steps import CONCURRENCY_MAX
+from rucket.jobs.governor import POLL_CONCURRENCY, Governor
+
+if TYPE_CHECKING:
+    from rucket.cluster.members import Members
+    from rucket.daemon.wiring.job_resources import JobResources
+
+_TRANSFERS_PER_DEVICE: Final = 4
+"""A transfer alternates between the network, the CPU, a write and a sync."""
+
+
+def build_governor(resources: JobResources, members: Members | None) -> Governor:
+    """Builds the governor. The caller must spawn `Governor.run`."""
+    device_count = max(1, len(resources.settings.storage.devices))
+    return Governor(
+        resources.create_tasks(POLL_CONCURRENCY),
+        resources.host.clock,
+        resources.client_latencies(members),
+        min(_TRANSFERS_PER_DEVICE * device_count, CONCURRENCY_MAX),
+    )

@@ -1,0 +1,160 @@
+"""The order, the transfers and the progress of a rebuild on six nodes with 4+2 coding."""
+
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import pytest
+
+from rucket.cluster.blobs import repair_estimate, replica_repair
+from rucket.cluster.blobs.blob_fetching import BlobFetcher
+from rucket.cluster.blobs.census import take_census
+from rucket.cluster.blobs.repair_estimate import RATE_WINDOW_S, RecentRate
+from rucket.cluster.blobs.replica_repair import ReplicaRepairer
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
+from rucket.model import work_queue
+from rucket.model.errors import StorageFullError
+from rucket.store.blobs import passes
+from tests.unit.cluster.keeping import Keeping
+from tests.unit.cluster.loopback_cluster import read, running_cluster, write
+
+LARGE_BYTES = 5 * 1024 * 1024 + 17
+
+
+@pytest.fixture
+def node(tmp_path, monkeypatch):
+    monkeypatch.setattr(passes, "BYTES_PER_STEP", 1)
+    monkeypatch.setattr(work_queue, "BYTES_PER_STEP", 1)
+    monkeypatch.setattr(replica_repair, "BLOBS_PER_CENSUS", 4)
+    redundancy = Redundancy(level=DurabilityLevel.DURABLE, fragments_from_bytes=1)
+    with running_cluster(tmp_path, 6, redundancy) as cluster:
+        yield Keeping(cluster, tmp_path)
+
+
+def lose_fragments(node, count, size_bytes=4000):
+    """Stores objects, and returns the fragments that the node then loses, in ID order."""
+    lost = {}
+    for number in range(count):
+        blob_id = write(node.cluster.blobs[0], random.Random(number).randbytes(size_bytes))
+        node.put(blob_id.hex(), blob_id, size_bytes)
+        lost[blob_id] = read(node.own, blob_id)
+        node.own.delete(blob_id)
+    return dict(sorted(lost.items()))
+
+
+def stored(node):
+    return {blob_id: read(node.own, blob_id) for blob_id, _ in node.own.list_ids(None, 1000)}
+
+
+def step_until_repaired(node, count):
+    while len(node.fetched_bytes) < count:
+        assert node.repairer.step()
+
+
+def test_concurrent_transfers_restore_the_same_bytes(node):
+    lost = lose_fragments(node, 6) | lose_fragments(node, 2, LARGE_BYTES)
+    repairer = ReplicaRepairer(replace(node.repairer._ports, lock=threading.Lock()))
+
+    with ThreadPoolExecutor(3) as threads:
+        while repairer.step(3) or repairer.queue:
+            list(threads.map(lambda _: repairer.queue.advance(), range(3)))
+            assert len(repairer._fetcher._written_bytes) <= 3
+
+    assert stored(node) == lost
+    assert repairer.repaired_bytes == sum(map(len, lost.values()))
+
+
+def test_the_least_redundant_blob_of_the_whole_list_comes_first_and_is_urgent(node):
+    *_, last = lose_fragments(node, 12)
+    node.cluster.nodes[0].own.delete(last)
+
+    while not node.repairer.is_urgent:
+        assert node.repairer.step()
+    step_until_repaired(node, 1)
+
+    assert list(stored(node)) == [last]
+    assert not node.repairer.is_urgent
+
+
+def test_a_second_failure_makes_a_running_repair_urgent(node):
+    lost = lose_fragments(node, 8)
+    step_until_repaired(node, 1)
+    assert not node.repairer.is_urgent
+
+    node.cluster.nodes[0].stop()
+    node.cluster.clients[-1][0]._probe()
+    node.repairer.step()
+
+    assert node.repairer.is_urgent
+    node.run()
+    assert stored(node) == lost
+
+
+def test_repair_continues_after_the_disk_was_full(node, monkeypatch):
+    lost = lose_fragments(node, 6)
+    step_until_repaired(node, 1)
+
+    def refuse(*_):
+        raise StorageFullError("the device is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(node.own, "create_replica", refuse)
+        with pytest.raises(StorageFullError):
+            node.run()
+    node.run()
+
+    assert (stored(node), node.missing) == (lost, (0, 0))
+
+
+@pytest.mark.parametrize(("is_replaced", "fetched_count"), [(False, 1), (True, 4)])
+def test_an_existing_fragment_is_copied_unless_its_owner_replaces_it(
+    node, is_replaced, fetched_count
+):
+    ((blob_id, other_fragment),) = lose_fragments(node, 1, LARGE_BYTES).items()
+    (census,) = take_census(node.own, node.members, [blob_id])
+    owner = node.cluster.nodes[0]
+    wanted = read(owner.own, blob_id)
+    if is_replaced:
+        owner.own.delete(blob_id)
+        owner.own.store_replicas([(blob_id, other_fragment)])
+    fetcher = BlobFetcher(node.own, node.members, node.log.index)
+
+    costs = fetcher.build_fragment(census, census.fragment_numbers[owner.name], lambda: True)
+
+    assert round(sum(costs) / len(wanted)) == fetched_count
+    assert stored(node) == {blob_id: wanted}
+
+
+def test_the_remaining_bytes_include_the_blobs_that_do_not_fit_into_the_list(node, monkeypatch):
+    monkeypatch.setattr(replica_repair, "MISSING_MAX", 6)
+    monkeypatch.setattr(repair_estimate, "SAMPLE_SIZE_MAX", 16)
+    lost = lose_fragments(node, 28)
+    fragment_bytes = len(next(iter(lost.values())))
+    node.progress, errors = None, []
+
+    while len(node.fetched_bytes) < len(lost):
+        node.clock.now_ms += 1000
+        node.repairer.step()
+        if node.progress and node.progress.remaining_bytes is not None:
+            missing_count = len(lost) - len(node.fetched_bytes)
+            errors.append(node.progress.remaining_bytes / fragment_bytes - missing_count)
+    node.run()
+
+    assert len(errors) > len(lost)
+    assert max(map(abs, errors)) <= 2
+    assert node.progress.remaining_bytes == 0
+
+
+def test_the_remaining_bytes_are_unknown_while_the_index_is_behind(node):
+    node.is_current = False
+    node.run()
+
+    assert node.progress.remaining_bytes is None
+
+
+def test_the_rate_starts_with_the_first_progress_and_expires_without_progress():
+    rate = RecentRate()
+    totals = [(0, 0), (50, 0), (52, 200), (54, 200), (55 + RATE_WINDOW_S, 200)]
+
+    assert [rate.update(*each) for each in totals] == [None, None, 100, 50, None]

@@ -20,9 +20,8 @@ def test_the_remaining_data_and_time_of_a_rebuild_are_shown(tmp_path, browser, c
     with running_cluster(tmp_path) as cluster:
         s3, asked, replaced = cluster.client("one"), cluster.servers["one"], cluster.servers["two"]
         s3.create_bucket(Bucket="data")
-        for number in range(8):
-            s3.put_object(Bucket="data", Key=str(number), Body=bytes(10 * MIB))
-            cluster.await_stored("one", "data", str(number))
+        for number in range(20):
+            s3.put_object(Bucket="data", Key=str(number), Body=bytes(4 * MIB))
         replaced.kill()
         shutil.rmtree(replaced.data_dir)
         replaced.config["cluster"]["repair_max_bytes_per_s"] = MIB // 2
@@ -31,7 +30,7 @@ def test_the_remaining_data_and_time_of_a_rebuild_are_shown(tmp_path, browser, c
         def shows_an_estimate():
             keys = {"RUCKET_ACCESS_KEY": ROOT.access_key, "RUCKET_SECRET_KEY": ROOT.secret_key}
             shown = run_rucket("cluster", "rebalance", "-e", asked.endpoint, environment=keys)
-            return re.search(r"(?m)^two .* \d\d MiB +\d+ min", shown.stdout)
+            return re.search(r"(?m)^two .* [\d.]+ MiB +\d+ min", shown.stdout)
 
         wait_until(shows_an_estimate, "the CLI shows the remaining data and time")
         with open_tab(browser, console_url(asked)) as tab:

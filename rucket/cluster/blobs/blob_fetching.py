@@ -10,13 +10,16 @@ from collections import deque
 from contextlib import closing, nullcontext
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from typing_extensions import override
+
 from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.group_references import referenced_among
-from rucket.cluster.erasure import HEADER_SIZE_BYTES, STRIPE_SIZE_BYTES, Profile, coder_for
+from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.placement import group_of
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.group_messages import GROUPS_VERSION
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
+from rucket.ports.blob_streams import TransferBudget
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
@@ -50,6 +53,23 @@ def is_small_replica(census: Census) -> bool:
     return coding_of(census.blob_id) is None and 0 < census.size_bytes <= CHUNK_SIZE_BYTES
 
 
+class ReadAhead(TransferBudget):
+    """Switches read-ahead off for a slow repair, in which it would cause bursts of traffic.
+
+    Memory needs no accounting here, because the number of transfers is limited.
+    """
+
+    is_enabled = True
+
+    @override
+    def reserve(self, size_bytes: int, share: float) -> bool:
+        return self.is_enabled
+
+    @override
+    def release(self, size_bytes: int) -> None:
+        pass
+
+
 class BlobFetcher:
     """Stores missing replicas and fragments on this node. All methods block.
 
@@ -64,6 +84,7 @@ class BlobFetcher:
     def __init__(
         self, local: ReplicaStore, members: Members, index: IndexReader, lock: Lock | None = None
     ) -> None:
+        self.read_ahead = ReadAhead()
         self._local = local
         self._members = members
         self._index = index
@@ -180,7 +201,7 @@ class BlobFetcher:
             _copy_fragment(source, census, coder, number)
             for source in (self._members.peers_named(sorted(owners)) if owners else ())
         ]
-        attempts.append(_rebuild_fragment(sources, census, coder, number))
+        attempts.append(_rebuild_fragment(sources, census, coder, number, self.read_ahead))
         return (yield from self._store(census, attempts, may_store))
 
     def _sources(self, census: Census) -> list[BlobPeer]:
@@ -276,7 +297,7 @@ def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) 
 
     The peer may replace its fragment with a different fragment at any time.
     """
-    piece_size_bytes = coder.piece_size_bytes(STRIPE_SIZE_BYTES)
+    piece_size_bytes = coder.full_piece_size_bytes
     for data, cost_bytes in _read_file(source, census, piece_size_bytes * coder.profile.data_count):
         for offset in range(0, len(data), piece_size_bytes):
             if coder.parse_header(data[offset : offset + HEADER_SIZE_BYTES]).number != number:
@@ -285,9 +306,10 @@ def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) 
 
 
 def _rebuild_fragment(
-    sources: Sequence[BlobPeer], census: Census, coder: Coder, number: int
+    sources: Sequence[BlobPeer], census: Census, coder: Coder, number: int, read_ahead: ReadAhead
 ) -> _Chunks:
-    with closing(FragmentReader(census.blob_id, coder, None, census.size_bytes, sources)) as reader:
+    reader = FragmentReader(census.blob_id, coder, None, census.size_bytes, sources, read_ahead)
+    with closing(reader):
         for stripe in range(reader.stripe_count):
             pieces = reader.pieces(stripe)
             yield coder.rebuild(pieces, number), sum(map(len, pieces))

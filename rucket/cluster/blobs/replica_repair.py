@@ -177,7 +177,7 @@ class ReplicaRepairer:
         self._compared_s = self._verified_s = float("-inf")
         self._saved_position = -1
         self._saved_s = float("-inf")
-        self._has_read_log = self._has_dropped = False
+        self._has_read_log = self._has_dropped = self._was_current = False
         self._lost_devices: frozenset[int] = frozenset()
         self._unverified: list[BlobId] = []
         self._is_inconclusive = False
@@ -234,7 +234,7 @@ class ReplicaRepairer:
             CorruptionError: The log or the index is unreadable.
             StorageFullError, DeviceError: The local devices cannot be written.
         """
-        self._is_queue_shared = concurrency > 1
+        self._is_queue_shared = self._fetcher.read_ahead.is_enabled = concurrency > 1
         return self._passes.step(lambda: self._is_queue_shared and bool(self.queue))
 
     def _run_queued(self, items: Iterable[Iterator[int]]) -> Iterator[int]:
@@ -259,7 +259,7 @@ class ReplicaRepairer:
         """Detects newly missing blobs and fetches any that other nodes can supply."""
         self.queue.cancel_waiting()  # The previous pass may have failed.
         yield from self._run_queued(())
-        is_current = self._ports.is_current()
+        is_current = self._was_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
         is_at_end = self._read_log()
         while self._removed:
@@ -305,11 +305,11 @@ class ReplicaRepairer:
         self._unreachable = unreachable
 
     def _follow_overflow(self) -> None:
-        """Keeps an estimate of the blobs that do not fit into the list of missing blobs."""
-        ports = self._ports
-        if len(self._missing) < MISSING_MAX:
+        """Estimates the blobs that are unlisted because the list is full or the log is unread."""
+        ports, count = self._ports, len(self._missing)
+        if not self._was_current or (count < MISSING_MAX and self._has_read_log):
             self._unlisted = None
-        elif self._unlisted is None and ports.is_current():
+        elif self._unlisted is None and count > BLOBS_PER_CENSUS:
             self._unlisted = UnlistedBytes(ports.local, ports.members, ports.index, self._missing)
 
     def _report_missing(self) -> None:
@@ -524,8 +524,8 @@ class ReplicaRepairer:
         self._untried = dict.fromkeys(self._missing)
         while self._untried:
             yield from self._fetch_untried()
-            if self._comparison.map is not self._ports.members.map:
-                return  # The next pass plans for the new placement.
+            if self._needs_new_pass():
+                return
         if MISSING_MAX <= missing_count == len(self._missing):
             self._missing.clear()
             self._has_dropped = True
@@ -552,11 +552,15 @@ class ReplicaRepairer:
         is_short = len(self._untried) <= BLOBS_PER_CENSUS
         return [list(self._untried)] if is_short else list(levels.values())
 
+    def _needs_new_pass(self) -> bool:
+        """Returns whether the placement has changed, or the index has caught up, in this pass."""
+        has_caught_up = not self._was_current and self._ports.is_current()
+        return has_caught_up or self._comparison.map is not self._ports.members.map
+
     def _is_outdated(self, unreachable: set[str]) -> bool:
-        """Returns whether the placement has changed, or a further node has become unreachable."""
+        """Returns whether a new pass is needed, or a further node has become unreachable."""
         self._follow_peers()
-        is_same_map = self._comparison.map is self._ports.members.map
-        return not (is_same_map and self._unreachable <= unreachable)
+        return self._needs_new_pass() or not self._unreachable <= unreachable
 
     def _fetch_untried(self) -> Iterator[int]:
         """Repairs blobs in order of redundancy, until that order is outdated."""

@@ -146,11 +146,17 @@ def test_the_remaining_bytes_include_the_blobs_that_do_not_fit_into_the_list(nod
     assert node.progress.remaining_bytes == 0
 
 
-def test_the_remaining_bytes_are_unknown_while_the_index_is_behind(node):
+def test_the_remaining_bytes_are_unknown_only_until_the_index_has_caught_up(node):
+    lose_fragments(node, 6)
     node.is_current = False
-    node.run()
-
+    step_until_repaired(node, 1)
     assert node.progress.remaining_bytes is None
+
+    node.is_current = True
+    while node.progress.remaining_bytes is None:
+        node.repairer.step()
+
+    assert node.progress.remaining_bytes > 0
 
 
 def test_the_rate_starts_with_the_first_progress_and_expires_without_progress():

@@ -39,6 +39,7 @@ _COMMANDS = {
     "conformance": "run Ceph's s3-tests against an endpoint or a stack",
     "load": "run a load test against an endpoint or a stack",
     "chaos": "inject faults under load, and check the results",
+    "proxy": "record S3 requests and inject faults, in front of any endpoint",
 }
 _PATHS = {
     "chart": "chart",
@@ -63,6 +64,8 @@ def main(arguments: list[str] | None = None) -> int:
     if name == "path":
         return _print_path(rest)
     extra, needed = ("kits", "locust") if name == "load" else ("platform", "pulumi")
+    if name == "proxy":
+        extra, needed = "pytest", "aiohttp"
     if find_spec(needed) is None:
         sys.stderr.write(
             f"error: `rucketctl {name}` needs the optional dependencies `{extra}`. Run your `pip "

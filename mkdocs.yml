@@ -96,7 +96,7 @@ nav:
           - operations/access-logs.md
           - operations/audit-log.md
           - websites.md
-          - testcontainers.md
+          - guides/testing-with-rucket.md
       - Operate:
           - operations/console.md
           - operations/monitoring.md

@@ -14,7 +14,9 @@ _FIRST_PAUSE_S = 0.02
 _LONGEST_PAUSE_S = 0.25
 
 
-def poll(condition: Callable[[], bool], *, timeout_s: float) -> bool:
+def poll(
+    condition: Callable[[], bool], *, timeout_s: float, pause_s_max: float = _LONGEST_PAUSE_S
+) -> bool:
     """Return True as soon as `condition` holds, or False after `timeout_s`.
 
     The condition is checked at least once, and then at increasing intervals.
@@ -25,7 +27,7 @@ def poll(condition: Callable[[], bool], *, timeout_s: float) -> bool:
         if time.monotonic() >= deadline:
             return False
         time.sleep(pause_s)
-        pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
+        pause_s = min(pause_s * 1.5, pause_s_max)
     return True
 
 

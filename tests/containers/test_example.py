@@ -1,4 +1,4 @@
-"""The example project of docs/testcontainers.md, as its reader would run it."""
+"""The example project of docs/guides/testing-with-rucket.md, as its reader would run it."""
 
 import os
 import subprocess

@@ -1,6 +1,6 @@
 """Runs Rucket in a container so that any project can test against it.
 
-See docs/testcontainers.md.
+See docs/guides/testing-with-rucket.md.
 """
 
 from rucket_platform.containers.rucket_container import RucketConfig, RucketContainer, RucketUser

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 _KILL_TIMEOUT_S = 10.0
+_READY_POLL_S = 0.03
 _LOG_TAIL_LINES = 20
 
 
@@ -104,7 +105,11 @@ class DetachedProcess:
                     NodeRecord(identity, tuple(command), config_digest, release)
                 )
         reason, exit_code = f"not ready within {timeout_s:g} s", None
-        if not poll(lambda: process.poll() is not None or is_ready(), timeout_s=timeout_s):
+        if not poll(
+            lambda: process.poll() is not None or is_ready(),
+            timeout_s=timeout_s,
+            pause_s_max=_READY_POLL_S,
+        ):
             self.stop(timeout_s=stop_timeout_s)
         else:
             if process.poll() is None:
@@ -141,7 +146,7 @@ def process_environment() -> dict[str, str]:
     return {
         key: value
         for key, value in os.environ.items()
-        if not key.startswith(("RUCKET__", "PULUMI_", "AWS_"))
+        if not key.upper().startswith(("RUCKET__", "PULUMI_", "AWS_"))
     }
 
 

@@ -1,9 +1,8 @@
 """The load generator, against a small HTTP server of the standard library."""
 
-import threading
+import ssl
 from collections.abc import Iterator
 from dataclasses import replace
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
@@ -16,11 +15,13 @@ from loadtests.bench.http_load import (
     decode_chunks,
     run_scripts,
 )
+from loadtests.bench.servers.deployment import CERTIFICATE, PRIVATE_KEY, create_certificate
+from tests.support.stub_server import StubHandler, StubServer
 
 BODY = bytes(range(256)) * 4096
 
 
-class Handler(BaseHTTPRequestHandler):
+class Handler(StubHandler):
     """GET gives BODY, in chunks on request; PUT gives the size it got; other paths are refused."""
 
     protocol_version = "HTTP/1.1"
@@ -56,28 +57,23 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_PUT(self) -> None:
         """Read all, answer with its size. `/busy` accepts only every third attempt."""
-        size = str(len(self.rfile.read(int(self.headers["Content-Length"])))).encode()
+        size = str(len(self.read_body())).encode()
         self.put_count += 1
         self.send_response(503 if self.path == "/busy" and self.put_count % 3 else 200)
         self.send_header("Content-Length", str(len(size)))
         self.end_headers()
         self.wfile.write(size)
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002
-        """Keep quiet."""
 
-
-@pytest.fixture
-def endpoint() -> Iterator[Endpoint]:
+@pytest.fixture(params=["http", "https"])
+def endpoint(request, tmp_path) -> Iterator[Endpoint]:
     """The server's endpoint."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    server.daemon_threads = True
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    yield Endpoint("stub", "127.0.0.1", server.server_address[1], "key", "secret")
-    server.shutdown()
-    thread.join()
-    server.server_close()
+    ca_file = tls = None
+    if request.param == "https":
+        ca_file, tls = create_certificate(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(tmp_path / CERTIFICATE, tmp_path / PRIVATE_KEY)
+    with StubServer(Handler, tls=tls) as server:
+        yield Endpoint("stub", "127.0.0.1", server.server_port, "key", "secret", ca_file=ca_file)
 
 
 def request(method: str, path: str, body: bytes = b"", **options: object) -> Request:

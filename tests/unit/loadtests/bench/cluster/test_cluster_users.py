@@ -1,16 +1,14 @@
 """Users who go on at another node, against small HTTP servers of the standard library."""
 
-import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from contextlib import ExitStack
 
 from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.store import Store
+from tests.support.stub_server import StubHandler, StubServer
 
 
-class Node(BaseHTTPRequestHandler):
+class Node(StubHandler):
     """Keeps what it is given, with all other nodes; refuses while it has no majority."""
 
     protocol_version = "HTTP/1.1"
@@ -18,48 +16,26 @@ class Node(BaseHTTPRequestHandler):
     refusing_ports: set[int] = set()  # noqa: RUF012 -- of the region
 
     def do_PUT(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"]))
+        body = self.read_body()
         if not self._refuses():
             self.kept[self.path] = body
-            self._response_for(200)
+            self.respond(200)
 
     def do_GET(self) -> None:
         if not self._refuses():
-            self._response_for(200, self.kept[self.path])
+            self.respond(200, self.kept[self.path])
 
     def _refuses(self) -> bool:
         refuses = self.server.server_address[1] in self.refusing_ports
         if refuses:
-            self._response_for(503)
+            self.respond(503)
         return refuses
-
-    def _response_for(self, status: int, body: bytes = b"") -> None:
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        """Keep quiet."""
-
-
-@contextmanager
-def node() -> Iterator[int]:
-    """One that serves at the port."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Node)
-    server.daemon_threads = True
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    yield server.server_address[1]
-    server.shutdown()
-    thread.join()
-    server.server_close()
 
 
 def test_a_request_counts_with_all_its_tries() -> None:
     """What one node refuses another one does, and the user has waited for both."""
     with ExitStack() as stack:
-        ports = [stack.enter_context(node()) for _ in range(3)]
+        ports = [stack.enter_context(StubServer(Node)).server_port for _ in range(3)]
         endpoint = Endpoint(
             "3 nodes", "127.0.0.1", ports[0], "key", "secret", "r", tuple(ports[1:])
         )

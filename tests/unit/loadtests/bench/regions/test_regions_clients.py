@@ -3,7 +3,6 @@
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
@@ -11,59 +10,44 @@ from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.http_load import LoadError
 from loadtests.bench.regions.clients import WRITER_COUNT, Readers, Writers, count_contiguous
 from loadtests.bench.store import Store, object_key
+from tests.support.stub_server import StubHandler, StubServer
 
 
-class Region(ThreadingHTTPServer):
+class Region(StubServer):
     """Keeps objects; refuses what comes once it has so many."""
 
-    daemon_threads = True
-
     def __init__(self, object_count_max: int) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+        super().__init__(Handler)
         self.object_count_max = object_count_max
         self.kept: dict[str, bytes] = {}
         self.lock = threading.Lock()
 
 
-class Handler(BaseHTTPRequestHandler):
+class Handler(StubHandler):
     """PUT and GET of objects."""
 
     protocol_version = "HTTP/1.1"
     server: Region
 
     def do_PUT(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"]))
+        body = self.read_body()
         with self.server.lock:
             is_kept = len(self.server.kept) < self.server.object_count_max
             if is_kept:
                 self.server.kept[self.path] = body
-        self._response_for(200 if is_kept else 503)
+        self.respond(200 if is_kept else 503)
 
     def do_GET(self) -> None:
         body = self.server.kept.get(self.path)
-        self._response_for(404 if body is None else 200, body or b"not there")
-
-    def _response_for(self, status: int, body: bytes = b"") -> None:
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        """Keep quiet."""
+        self.respond(404 if body is None else 200, body or b"not there")
 
 
 @contextmanager
 def region(object_count_max: int = 10**9) -> Iterator[tuple[Region, Store]]:
     """One that serves, and clients' view of it."""
-    server = Region(object_count_max)
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    endpoint = Endpoint("region", "127.0.0.1", server.server_address[1], "key", "secret")
-    yield server, Store(endpoint, bucket="b")
-    server.shutdown()
-    thread.join()
-    server.server_close()
+    with Region(object_count_max) as server:
+        endpoint = Endpoint("region", "127.0.0.1", server.server_port, "key", "secret")
+        yield server, Store(endpoint, bucket="b")
 
 
 def test_clients_go_on_in_the_next_region_with_what_had_no_answer() -> None:

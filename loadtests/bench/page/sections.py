@@ -62,6 +62,13 @@ SECTIONS = (
         f"{_QUICK_ROUNDS} --stream-mib 32 --idle-seconds 1",
         ("minio",),
     ),
+    Section(
+        "rebuild",
+        "loadtests.bench.rebuild",
+        "",
+        "--mib 256 --object-mib 4 --calm 1 --seconds 3",
+        ("minio",),
+    ),
     Section("failover", "loadtests.bench.cluster", "--only deaths --deaths 3", "--deaths 1"),
     Section(
         "scaling",

@@ -75,16 +75,19 @@ class _ReadingTransaction(Transaction):
 
     @override
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
-        self.delete(table, key)
+        self._touch(table, key)
 
     @override
     def delete(self, table: Table, key: bytes) -> None:
-        self._changed.add(table)
-        self._load(table, key)
+        self._touch(table, key)
 
     @override
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
-        self.delete(table, start)
+        self._touch(table, start)
+
+    def _touch(self, table: Table, key: bytes) -> None:
+        self._changed.add(table)
+        self._load(table, key)
 
     def _load(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         if (table, key) not in self._known:

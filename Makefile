@@ -74,7 +74,7 @@ help-all: ## List all targets
 	@$(LIST_TARGETS) $(MAKEFILE_LIST)
 
 .PHONY: help
-help:
+help: ## Show this list
 	@$(LIST_TARGETS) $(firstword $(MAKEFILE_LIST))
 
 include $(sort $(wildcard platform/make/*.mk))

@@ -179,4 +179,4 @@ def test_the_help_is_short_and_the_full_help_lists_every_target():
 
     assert {"up", "test", "help-all"} <= listed("help")
     assert len(listed("help")) <= 13
-    assert listed("help-all") == make_targets() - {"help"}
+    assert listed("help-all") == make_targets()

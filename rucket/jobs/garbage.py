@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING
 from rucket import removal
 from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
+from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
@@ -34,7 +35,6 @@ from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.inspection.blob_users import BlobUserSearch
 from rucket.state.inspection.row_contents import decode_row, row_problems
 from rucket.state.rows import applied_position
-from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence

@@ -11,6 +11,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import CorruptionError, OperatingError, S3Error
+from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.ports.index import Table
@@ -28,15 +29,9 @@ from rucket.state.commands import (
     ExaminedRules,
     Expiration,
 )
-from rucket.state.expirations import (
-    EXPIRATIONS_VERSION,
-    marker_needs_id,
-    rules_digest,
-    rules_hold,
-    version_holds,
-)
+from rucket.state.expirations import marker_needs_id, rules_digest, rules_hold, version_holds
 from rucket.state.inspection.recount import all_rows
-from rucket.state.revisions import REVISIONS_VERSION, revision_condition
+from rucket.state.revisions import revision_condition
 from rucket.state.rows import TOMBSTONE
 from rucket.state.tombstones import history_key
 

@@ -38,10 +38,6 @@ if TYPE_CHECKING:
 
 UNCOMMITTED_RECORDS_MAX: Final = 1000
 
-INDEXED_POSITION_VERSION: Final = 3
-"""From this cluster version on, all nodes read follower positions from the index instead of from
-local files.
-"""
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
 _COMMIT_INTERVAL_S: Final = 1.0

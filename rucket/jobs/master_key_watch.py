@@ -13,13 +13,13 @@ import msgspec
 
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import CommitUnknownError, MajorityLostError, OperatingError
+from rucket.model.feature_versions import MASTER_KEYS_VERSION
 from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeclareMasterKeys
 from rucket.state.master_key_usage import key_usage
 from rucket.state.master_keys import (
-    MASTER_KEYS_VERSION,
     STANDALONE,
     KeyState,
     after_declaration,

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.jobs.log_follower import LogFollower
 from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
+from rucket.model.feature_versions import NOTIFICATIONS_VERSION
 from rucket.model.hlc import physical_ms_of
-from rucket.model.notifications import NOTIFICATIONS_VERSION
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.target_users import is_listed_owner
 from rucket.state.cluster_version import cluster_version

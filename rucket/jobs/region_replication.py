@@ -42,6 +42,7 @@ from rucket.model.errors import (
     RegionRejectedError,
     RegionUnreachableError,
 )
+from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.records import StreamPosition
 from rucket.model.region_messages import PROTOCOL_VERSION, Batch, Result
@@ -72,7 +73,6 @@ from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.state.commands import NoteStream, StreamNote, decode_command
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.iam.kinds import IAM_VERSION
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note, stream_position
 

@@ -13,11 +13,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import PENDING_FROM_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import (
-    PENDING_FROM_VERSION,
     PendingBacklog,
     pending_backlog,
     pending_note,

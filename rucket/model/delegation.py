@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from rucket.model.configurations import Configuration
-
-DELEGATION_VERSION: Final = 6
-"""The first cluster version in which all nodes enforce a `Delegation`."""
 
 StoredPolicies = tuple[tuple[str, bytes], ...]
 """The name and the document of each policy."""

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
 
-GROUPS_VERSION: Final = 5
 UNCONFIRMED: Final = -2
 
 _DIGEST: Final = struct.Struct(">HH16s16sI32s")

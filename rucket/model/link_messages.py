@@ -28,8 +28,6 @@ from rucket.model.replica_messages import PATH, READ_SIZE_BYTES_MAX, MalformedMe
 
 T = TypeVar("T")
 
-LINK_VERSION: Final = 5
-"""The first cluster version in which all nodes support the blob link."""
 
 LINK_PATH: Final = f"{PATH}/link"
 PROTOCOL: Final = "rucket-link/1"

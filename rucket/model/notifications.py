@@ -16,8 +16,6 @@ from rucket.model.records import Record
 NOTIFICATION: Final = "notification"
 """The key of a bucket's `StoredNotifications` in `BucketInfo.configurations`."""
 
-NOTIFICATIONS_VERSION: Final = 5
-"""The first cluster version that supports notification rules and records the origin of events."""
 
 EVENT_NAMES: Final = (
     "s3:ObjectCreated:*",

@@ -16,6 +16,7 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import ServiceUnavailable
+from rucket.model.feature_versions import EPOCH_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION, cluster_version
 from rucket.state.entities import key_of_entity_row
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.entities import EntityKind
 
-EPOCH_VERSION: Final = 5
-"""The first cluster version that stores the epoch."""
 
 AUTHORIZATION_EPOCH: Final = b"authorization_epoch"
 

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from rucket.model.entities import Entity, EntityKey, EntityWrite
+from rucket.model.feature_versions import ENTITIES_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import Codec, decode_ordered, ordered, prefix_end
@@ -28,8 +29,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-ENTITIES_VERSION: Final = 4
-"""The first cluster version that stores entities."""
 
 ENTITY: Final = Codec(Entity)
 

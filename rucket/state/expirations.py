@@ -33,8 +33,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.commands import DeleteObject, ExaminedRules, ExaminedVersion
 
-EXPIRATIONS_VERSION: Final = 6
-"""The first cluster version in which commands may carry the facts behind a lifecycle action."""
 
 STALE_DECISION: Final = Rejected(PreconditionFailed.code, details={"Condition": "lifecycle"})
 

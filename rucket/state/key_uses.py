@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.feature_versions import KEY_USES_VERSION
 from rucket.model.records import Record
 from rucket.state.entities import EntityKind, latest_or_deleted, put_entity
 from rucket.state.rows import Codec, find_access_key
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.outcomes import Rejected
 
-KEY_USES_VERSION: Final = 5
-"""The first cluster version that records when access keys were last used."""
 
 HOUR_MS: Final = 60 * 60 * 1000
 

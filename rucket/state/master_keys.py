@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.commands import DeclareMasterKeys
 
-MASTER_KEYS_VERSION: Final = 6
-"""The first cluster version that records master keys and their usage."""
 
 MASTER_KEYS: Final = b"master_keys"
 

@@ -18,8 +18,6 @@ from rucket.state.outcomes import Rejected
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
 
-RELEASED_HOLDS_VERSION = 3
-"""The first cluster version that records whether an object version has ever had a legal hold."""
 
 GOVERNANCE = "GOVERNANCE"
 COMPLIANCE = "COMPLIANCE"

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.model.quotas import QUOTA, quota_of
 from rucket.model.records import QuotaCounters
 from rucket.ports.index import Table
@@ -32,8 +33,6 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, BucketStatistics
     from rucket.ports.index import Snapshot, Transaction
 
-QUOTAS_VERSION: Final = 5
-"""The first cluster version that enforces quotas."""
 
 ROWS_PER_STEP: Final = 2000
 """A command stops counting uploads once it has read this many rows.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.feature_versions import RETURNED_VERSIONS_VERSION
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -25,7 +26,6 @@ class ReturnedVersions(Record, frozen=True):
     merged_hlc: Hlc = 0
 
 
-_RECORDED_FROM_VERSION: Final = 6
 _ROW_KEY: Final = ordered("comparison") + b"returned"
 _CODEC: Final = Codec(ReturnedVersions)
 
@@ -40,6 +40,6 @@ def record_if_returned(transaction: Transaction, merged: ObjectMetadata, hlc: in
     """Updates the record if a version that has just been inserted was written in this region."""
     local = transaction.get(Table.META, JOINED_REGION_NAME)
     is_own = bool(local) and merged.home_region.encode() in (local, b"")
-    if is_own and cluster_version(transaction) >= _RECORDED_FROM_VERSION:
+    if is_own and cluster_version(transaction) >= RETURNED_VERSIONS_VERSION:
         version_hlc = max(merged.hlc, returned_versions(transaction).version_hlc)
         transaction.put(Table.STREAMS, _ROW_KEY, _CODEC.encode(ReturnedVersions(version_hlc, hlc)))

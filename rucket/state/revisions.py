@@ -14,8 +14,6 @@ import msgspec
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
 
-REVISIONS_VERSION: Final = 5
-"""The first cluster version in which all nodes support `revision_condition`."""
 
 _REVISION_PREFIX: Final = "\0"
 """Neither a header nor an XML document can contain this character, so no client can send it."""

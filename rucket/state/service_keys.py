@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.model.errors import EntityAlreadyExists
+from rucket.model.feature_versions import SERVICE_KEYS_VERSION
 from rucket.model.records import Record
 from rucket.state.entities import (
     EntityKind,
@@ -30,9 +31,6 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import Entity, EntityWrite
     from rucket.ports.index import Snapshot, Transaction
-
-SERVICE_KEYS_VERSION: Final = 5
-"""The first cluster version that stores service keys."""
 
 
 class ServiceKeyRecord(Record, frozen=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from rucket.model.feature_versions import SESSIONS_VERSION
 from rucket.model.records import Record
 from rucket.state.entities import (
     EntityKind,
@@ -11,9 +12,6 @@ from rucket.state.entities import (
     latest_or_present,
 )
 from rucket.state.rows import Codec
-
-SESSIONS_VERSION: Final = 5
-"""The first cluster version that issues temporary credentials."""
 
 
 class SessionKey(Record, frozen=True):

@@ -15,6 +15,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
+from rucket.model.feature_versions import FOREIGN_TOMBSTONES_VERSION
 from rucket.model.records import NULL_VERSION, Conflict, VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from rucket.state.commands import ForgetHistory
     from rucket.state.deferred_deletions import Removal
 
-_KEEPS_FOREIGN_FROM_VERSION = 4
 _U64 = struct.Struct(">Q")
 _U64_MAX = 2**64 - 1
 
@@ -96,7 +96,7 @@ def keep_foreign_tombstone(
     The two buckets have different owners, and the remote bucket may still win the name conflict in
     this region. The local bucket's tombstones are never overwritten.
     """
-    if cluster_version(transaction) < _KEEPS_FOREIGN_FROM_VERSION:
+    if cluster_version(transaction) < FOREIGN_TOMBSTONES_VERSION:
         return
     value = transaction.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
     known = None if value is None else TOMBSTONE.decode(value)

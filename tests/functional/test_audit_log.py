@@ -8,7 +8,7 @@ import json
 import socket
 from contextlib import ExitStack
 
-from rucket.state.delivery.audit_outbox import AUDIT_VERSION
+from rucket.model.feature_versions import AUDIT_VERSION
 from tests.support.clients import client_of
 from tests.support.cluster import NAMES, Cluster
 from tests.support.polling import WAIT_S_MAX, wait_until

@@ -17,7 +17,7 @@ from rucket.cluster.blobs.group_references import referenced_among
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.placement import group_of
 from rucket.model.errors import CorruptionError, DeviceError
-from rucket.model.group_messages import GROUPS_VERSION
+from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.blob_streams import TransferBudget
 from rucket.store.blobs.blob_ids import coding_of

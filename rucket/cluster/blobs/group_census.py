@@ -24,7 +24,8 @@ from rucket.cluster.blobs.group_references import (
 )
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
-from rucket.model.group_messages import GROUPS_VERSION, GroupDigest, digest_of
+from rucket.model.feature_versions import GROUPS_VERSION
+from rucket.model.group_messages import GroupDigest, digest_of
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.groups import LocalGroups
 

@@ -20,7 +20,7 @@ from typing_extensions import override
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes
-from rucket.model.link_messages import LINK_VERSION
+from rucket.model.feature_versions import LINK_VERSION
 from rucket.ports.blob_streams import BlobStream, BlobStreams
 from rucket.store.blobs.blob_ids import coding_of
 

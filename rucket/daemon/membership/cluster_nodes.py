@@ -15,13 +15,13 @@ import msgspec
 from rucket.cluster.placement import agreed_policy, without_host
 from rucket.model.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
-from rucket.state.rules.cluster_rules import JOINING_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
 
 POLL_INTERVAL_S: Final = 1.0
 
-_HOST_DOMAINS_VERSION: Final = 3
-"""From this cluster version on, all nodes support host failure domains and agree on placement."""
 
 JOIN_WARNING_DELAY_S: Final = 60.0
 """All configured nodes normally join a new cluster within this time."""
@@ -145,7 +143,7 @@ async def publish_node_settings(
                 version, placement = cluster_version(snapshot), agreed_placement(snapshot)
             address = str(cluster.members[name])  # discovery may have updated the address
             location = cluster.location
-            if version < _HOST_DOMAINS_VERSION:  # older nodes cannot parse the host level
+            if version < HOST_DOMAINS_VERSION:  # older nodes cannot parse the host level
                 location = without_host(location)
             desired = ChangeClusterNode(b"", name, address, location, cluster.weight)
             if name in nodes and started_s is None:
@@ -165,7 +163,7 @@ async def publish_node_settings(
             change: ChangeClusterNode | DeclarePlacement | None = _node_change(
                 desired, recorded, can_leave=can_leave, supports_joined_flag=supports_joined_flag
             )
-            if change is None and version >= _HOST_DOMAINS_VERSION:
+            if change is None and version >= HOST_DOMAINS_VERSION:
                 change = _placement_declaration(choice, nodes[name], placement)
             if placement.choice != reported:
                 reported = placement.choice

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from rucket.cluster.down_nodes import is_confirmed_down
 from rucket.model.errors import DeviceError, OperatingError
+from rucket.model.feature_versions import ABSENCE_VERSION
 from rucket.ports.cluster import UNREACHABLE
-from rucket.service.admin.cluster_administration import ABSENCE_VERSION
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode

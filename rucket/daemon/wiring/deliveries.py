@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.event_delivery import STREAM as EVENTS
 from rucket.jobs.event_delivery import EventDelivery, end_event_stream_job
-from rucket.jobs.log_follower import INDEXED_POSITION_VERSION, LogFollower
+from rucket.jobs.log_follower import LogFollower
+from rucket.model.feature_versions import INDEXED_POSITION_VERSION
 from rucket.observe.job_metrics import AccessLogMetrics
 from rucket.store.access_log_spool import AccessLogSpool
 from rucket.store.log_cursors import LogCursors

@@ -36,7 +36,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import PacedCompaction
 from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.bind_address import parse_bind_address
-from rucket.model.link_messages import LINK_VERSION
+from rucket.model.feature_versions import LINK_VERSION
 from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient

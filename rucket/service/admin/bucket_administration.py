@@ -13,11 +13,11 @@ from rucket.model.configurations import (
     encode_configuration,
 )
 from rucket.model.errors import InvalidRequest
+from rucket.model.feature_versions import BUCKET_TRANSFER_VERSION, IGNORED_ACLS_VERSION
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.authorization.acl_modes import (
     ACLS_IGNORED,
-    IGNORED_ACLS_VERSION,
     AclMode,
     acl_mode,
     ignores_acls,
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 BUCKETS_PER_PAGE: Final = 500
-BUCKET_TRANSFER_VERSION: Final = 3
-"""The first cluster version that supports transferring a bucket to another owner."""
 
 
 class BucketView(msgspec.Struct, frozen=True):

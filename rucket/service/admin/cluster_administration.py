@@ -15,6 +15,7 @@ from rucket.model.errors import (
     OperatingError,
     RegionNeedsNode,
 )
+from rucket.model.feature_versions import ABSENCE_VERSION
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE, MemberView, NodeWork
 from rucket.ports.index import Table
@@ -36,8 +37,6 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
     from rucket.service.context import ServiceContext
 
-ABSENCE_VERSION: Final = 3
-"""The first cluster version that supports marking nodes out and announcing maintenance."""
 
 MAINTENANCE_S_MAX: Final = 30 * 24 * 60 * 60.0
 

@@ -8,6 +8,7 @@ import msgspec
 
 from rucket.model.configurations import encode_configuration
 from rucket.model.errors import InvalidArgument
+from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.model.quotas import LIMIT_MAX, QUOTA, BucketQuota, quota_of
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
@@ -15,7 +16,6 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import await_startup_version, require_version
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.state.commands import ClearLeftovers
-from rucket.state.quota_counters import QUOTAS_VERSION
 from rucket.state.quotas import usage_of
 from rucket.state.rows import BUCKET, find_statistics
 

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 from typing_extensions import override
 
+from rucket.model.feature_versions import AUDIT_VERSION
 from rucket.model.json_lines import encode_line
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version
 from rucket.state.command_properties import properties_of
-from rucket.state.delivery.audit_outbox import AUDIT_VERSION
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.kinds import IamRecord
 from rucket.state.job_controls import JOBS_STREAM

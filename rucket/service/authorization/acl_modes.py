@@ -20,6 +20,7 @@ from rucket.model.configurations import (
     encode_configuration,
     find_configuration,
 )
+from rucket.model.feature_versions import IGNORED_ACLS_VERSION
 from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.authorization.bucket_policy import read_policy
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
 
 AclMode = Literal["enabled", "disabled", "ignored"]
 
-IGNORED_ACLS_VERSION: Final = 6
-"""The first cluster version in which a bucket can ignore ACLs."""
 
 ACLS_IGNORED: Final = StoredOwnership(
     rule=(OwnershipRule(object_ownership="BucketOwnerEnforced"),), ignores_acls=True

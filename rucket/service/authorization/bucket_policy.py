@@ -20,10 +20,10 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.model.errors import MalformedPolicy
+from rucket.model.feature_versions import NEW_KEYS_VERSION
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.service.authorization.actions import ACTIONS, is_admin_action
 from rucket.service.authorization.condition_keys import (
-    NEW_KEYS_VERSION,
     is_bucket_policy_key,
     is_identity_policy_key,
     is_new_key,

@@ -14,9 +14,6 @@ from typing import Final
 
 from rucket.service.authorization.actions import ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 
-NEW_KEYS_VERSION: Final = 5
-"""The first cluster version in which all nodes support the newer condition keys (`is_new_key`)."""
-
 
 def _keys(prefix: str, names: str) -> frozenset[str]:
     return frozenset(f"{prefix}:{name}" for name in names.split())

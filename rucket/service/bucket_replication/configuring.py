@@ -7,7 +7,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import encode_configuration, find_configuration
-from rucket.model.delegation import DELEGATION_VERSION, Delegation
+from rucket.model.delegation import Delegation
+from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
 from rucket.model.replication import REPLICATION, RuleSpan, StoredReplication

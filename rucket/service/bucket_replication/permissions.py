@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.configurations import encode_configuration, find_configuration
-from rucket.model.delegation import DELEGATION_VERSION
 from rucket.model.errors import AccessDenied, InvalidRequest
+from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.replication import REPLICATION, DestinationBucket, StoredReplication
 from rucket.service.authorization.access_control_list import stored_acl

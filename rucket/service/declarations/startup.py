@@ -6,10 +6,10 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.declarations.applying import apply_declarations, catch_up, is_anything_missing
 from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
-from rucket.state.iam.kinds import IAM_VERSION
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:

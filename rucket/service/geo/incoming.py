@@ -19,6 +19,7 @@ import msgspec
 
 from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import REVIVAL_VERSION
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
 from rucket.model.region_messages import (
@@ -70,13 +71,7 @@ from rucket.state.rows import (
     prefix_end,
 )
 from rucket.state.rules.bucket_merging import is_merge_needed
-from rucket.state.rules.bucket_revival import (
-    REVIVAL_VERSION,
-    in_bucket,
-    is_deleted,
-    loses_name,
-    revives_bucket,
-)
+from rucket.state.rules.bucket_revival import in_bucket, is_deleted, loses_name, revives_bucket
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 

@@ -23,8 +23,6 @@ from rucket.state.rules.stream_rules import stream_note, stream_notes
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
-PENDING_FROM_VERSION: Final = 6
-"""The first cluster version in which every node retries and reports pending versions."""
 
 COUNTED_MAX: Final = 10_000
 

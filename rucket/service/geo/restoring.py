@@ -21,6 +21,7 @@ from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
 )
+from rucket.model.feature_versions import EXPIRATIONS_VERSION
 from rucket.model.records import Record
 from rucket.model.region_messages import (
     Result,
@@ -47,7 +48,6 @@ from rucket.state.commands import (
     StreamNote,
 )
 from rucket.state.entity_kinds import required_cluster_version
-from rucket.state.expirations import EXPIRATIONS_VERSION
 from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name

@@ -6,13 +6,13 @@ import base64
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidRequest, NoSuchEntity, NoSuchUser
+from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
 from rucket.service.region_support import regions_without_iam_records
 from rucket.state.commands import PutEntities
 from rucket.state.entity_kinds import without_repeated_grants
 from rucket.state.iam import user_facts
-from rucket.state.iam.kinds import IAM_VERSION
 from rucket.state.rows import find_user, find_user_name
 
 if TYPE_CHECKING:

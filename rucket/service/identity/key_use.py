@@ -12,11 +12,12 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import KEY_USES_VERSION
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
-from rucket.state.key_uses import KEY_USE, KEY_USES_VERSION, KeyUse, instance_of, is_newer_use
+from rucket.state.key_uses import KEY_USE, KeyUse, instance_of, is_newer_use
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite

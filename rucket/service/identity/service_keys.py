@@ -14,6 +14,7 @@ from rucket.model.errors import (
     LimitExceeded,
     MalformedPolicy,
 )
+from rucket.model.feature_versions import SERVICE_KEYS_VERSION
 from rucket.ports.index import Table
 from rucket.service.authorization.identity_policy import check_identity_policy
 from rucket.service.commits import committed, new_commit_id
@@ -32,7 +33,6 @@ from rucket.state.service_keys import (
     OWNED_KEY,
     PROPERTIES,
     SERVICE_KEY,
-    SERVICE_KEYS_VERSION,
     ServiceKey,
     ServiceKeyRecord,
     find_service_key,

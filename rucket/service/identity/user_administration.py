@@ -24,6 +24,7 @@ from rucket.model.errors import (
     UserFromConfig,
     UserOwnsBuckets,
 )
+from rucket.model.feature_versions import DISABLED_USERS_VERSION
 from rucket.model.records import AccessKey, User
 from rucket.ports.index import Table
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
@@ -53,8 +54,6 @@ if TYPE_CHECKING:
 
 USERS_PER_SLICE = 500
 BUCKETS_LISTED_MAX = 10
-DISABLED_USERS_VERSION = 3
-"""The first cluster version that supports disabling users."""
 ACCESS_KEYS_LISTED_MAX = 100
 
 _ACCESS_KEY_PREFIX = "RKIA"

@@ -20,9 +20,9 @@ from rucket.model.errors import (
     MalformedXML,
     OperationNotImplemented,
 )
+from rucket.model.feature_versions import NOTIFICATIONS_VERSION
 from rucket.model.notifications import (
     NOTIFICATION,
-    NOTIFICATIONS_VERSION,
     NotificationConfiguration,
     NotificationRule,
     RequestedRule,

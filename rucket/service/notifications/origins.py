@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from typing_extensions import override
 
-from rucket.model.notifications import NOTIFICATIONS_VERSION
+from rucket.model.feature_versions import NOTIFICATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version

@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchKey, PreconditionFailed, S3Error
+from rucket.model.feature_versions import REVISIONS_VERSION
 from rucket.model.records import NULL_VERSION
 from rucket.service.node_versions import require_version
 from rucket.service.s3.objects import Deletion, delete_objects
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.commands import DeleteCondition
 from rucket.state.object_versions import VERSIONING_SUSPENDED, has_other_null_version, name_of
-from rucket.state.revisions import REVISIONS_VERSION, revision_condition
+from rucket.state.revisions import revision_condition
 
 if TYPE_CHECKING:
     from collections.abc import Callable

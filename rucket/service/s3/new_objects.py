@@ -28,6 +28,7 @@ from rucket.model.errors import (
     InvalidBucketAclWithObjectOwnership,
     InvalidRequest,
 )
+from rucket.model.feature_versions import RELEASED_HOLDS_VERSION
 from rucket.model.records import REPLICA, ObjectMetadata, ReplicationStatus, Retention
 from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.service.authorization.access_control_list import (
@@ -42,7 +43,6 @@ from rucket.service.authorization.decision import (
     object_ownership,
 )
 from rucket.state.cluster_version import cluster_version
-from rucket.state.object_lock import RELEASED_HOLDS_VERSION
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

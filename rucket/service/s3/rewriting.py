@@ -16,6 +16,7 @@ from rucket.model.errors import (
     NoSuchKey,
     PreconditionFailed,
 )
+from rucket.model.feature_versions import REVISIONS_VERSION
 from rucket.model.records import ReplicationStatus
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.node_versions import require_version
@@ -24,7 +25,7 @@ from rucket.service.s3.versions import ATTEMPTS_MAX, written_version_id
 from rucket.state.commands import PutObject, WriteCondition
 from rucket.state.object_versions import VERSIONING_SUSPENDED, has_other_null_version
 from rucket.state.outcomes import Committed
-from rucket.state.revisions import REVISIONS_VERSION, revision_condition
+from rucket.state.revisions import revision_condition
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
 

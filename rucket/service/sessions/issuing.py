@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import MalformedPolicyDocument, ValidationError
+from rucket.model.feature_versions import SESSIONS_VERSION
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.identity.principals import find_policy_id
 from rucket.service.node_versions import require_version
@@ -18,7 +19,6 @@ from rucket.service.sessions.tokens import Link, new_access_key_id, pack, seal_t
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_arn, max_session_s_of, tags_of
 from rucket.state.iam.trust import trust_policy_of
-from rucket.state.session_kinds import SESSIONS_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,6 +16,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidArgument, NoSuchEntity, NoSuchUser
+from rucket.model.feature_versions import SESSIONS_VERSION
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import find_requester
 from rucket.service.node_versions import require_version
@@ -28,7 +29,7 @@ from rucket.state.iam.lookups import find_by_arn
 from rucket.state.iam.user_facts import DELETION, DISABLED, INACTIVE_KEY
 from rucket.state.rows import find_access_key
 from rucket.state.service_keys import PROPERTIES, SERVICE_KEY
-from rucket.state.session_kinds import REVOCATION, SESSIONS_VERSION
+from rucket.state.session_kinds import REVOCATION
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey

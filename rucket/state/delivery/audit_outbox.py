@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import Audited
 
-AUDIT_VERSION: Final = 5
-"""The first cluster version in which commands may carry audit records."""
 
 _STREAM: Final = "audit/"
 _HLC_BYTES: Final = 8

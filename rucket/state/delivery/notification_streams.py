@@ -22,7 +22,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.configurations import decode_configuration
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.notifications import NOTIFICATION, NOTIFICATIONS_VERSION, StoredNotifications
+from rucket.model.feature_versions import NOTIFICATIONS_VERSION
+from rucket.model.notifications import NOTIFICATION, StoredNotifications
 from rucket.model.records import Record, StreamPosition
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.model.feature_versions import IAM_VERSION
 from rucket.state.cluster_version import cluster_version
 from rucket.state.entities import find_entity, purge_entity
 from rucket.state.iam import kinds, links
-from rucket.state.iam.kinds import IAM_VERSION, values_of
+from rucket.state.iam.kinds import values_of
 from rucket.state.iam.links import Link, links_to, name_link, replace_links
 from rucket.state.iam.lookups import find_claim
 from rucket.state.iam.user_facts import MEMBERSHIP, USER_ATTACHMENT, USER_BOUNDARY, USER_NAME

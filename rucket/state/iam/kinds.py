@@ -12,6 +12,7 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.records import Hlc, Record
 from rucket.state.entities import (
     EntityKind,
@@ -31,9 +32,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 T = TypeVar("T")
-
-IAM_VERSION: Final = 5
-"""The first cluster version that stores IAM records."""
 
 
 @enum.unique

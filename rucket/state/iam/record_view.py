@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from rucket.model.feature_versions import DELETION_MARKERS_VERSION
 from rucket.state.cluster_version import cluster_version
 from rucket.state.entities import put_entity
 from rucket.state.iam.indexing import index_record, owner_problems, purge_record
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     from rucket.model.entities import Entity, EntityWrite
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.outcomes import Rejected
-
-_DELETION_MARKERS_VERSION: Final = 6
 
 
 class RecordView:
@@ -64,5 +63,5 @@ def _may_purge(snapshot: Snapshot, record_id: str) -> bool:
     return (
         record is None
         or record.type not in (RecordType.GROUP, RecordType.POLICY)
-        or cluster_version(snapshot) < _DELETION_MARKERS_VERSION
+        or cluster_version(snapshot) < DELETION_MARKERS_VERSION
     )

@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import AbandonBlobs, Command
 
-ABANDON_BLOBS_VERSION: Final = 4
-"""The first cluster version in which all nodes apply `AbandonBlobs`."""
 
 RETENTION_MS: Final = 7 * 24 * 60 * 60 * 1000
 

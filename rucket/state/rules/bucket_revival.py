@@ -6,7 +6,7 @@ deleted, or whose data never arrives, therefore cannot bring back a bucket and i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -29,9 +29,6 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import MergeVersion
     from rucket.state.deferred_deletions import Removal
-
-REVIVAL_VERSION: Final = 6
-"""The first cluster version in which `MergeVersion` may carry the state of a bucket."""
 
 
 def is_deleted(snapshot: Snapshot, state: BucketState) -> bool:

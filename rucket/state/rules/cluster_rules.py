@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import NoSuchNode, RegionNeedsNode
+from rucket.model.feature_versions import JOINING_VERSION
 from rucket.model.records import AgreedPlacement, ClusterNode, NodeState
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -39,9 +40,6 @@ _MUTABLE_FIELDS: Final = (
 
 NODE_COUNT_MIN: Final = 3
 """The minimum cluster size. A smaller cluster cannot tolerate the loss of a node."""
-
-JOINING_VERSION: Final = 3
-"""The first cluster version that records whether a node has ever joined."""
 
 
 def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) -> Outcome:

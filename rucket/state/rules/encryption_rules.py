@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import ServiceUnavailable
+from rucket.model.feature_versions import MASTER_KEYS_VERSION
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -29,13 +30,7 @@ from rucket.state.master_key_usage import (
     master_key_of,
     put_key_usage,
 )
-from rucket.state.master_keys import (
-    DECLARED_KEYS,
-    MASTER_KEYS,
-    MASTER_KEYS_VERSION,
-    accepts_key,
-    after_declaration,
-)
+from rucket.state.master_keys import DECLARED_KEYS, MASTER_KEYS, accepts_key, after_declaration
 from rucket.state.object_versions import find_version, replace_metadata
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.rows import CONFLICT, UPLOAD, find_upload, upload_row_key

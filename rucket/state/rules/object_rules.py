@@ -19,6 +19,7 @@ from rucket.model.errors import (
     NoSuchVersion,
     PreconditionFailed,
 )
+from rucket.model.feature_versions import RELEASED_HOLDS_VERSION, TAG_TIMES_VERSION
 from rucket.model.hlc import HlcTimestamp, physical_ms_of
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
 from rucket.model.replication import REPLICATION
@@ -33,12 +34,7 @@ from rucket.state.causality import (
 )
 from rucket.state.cluster_version import cluster_version
 from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
-from rucket.state.object_lock import (
-    RELEASED_HOLDS_VERSION,
-    lock_clock_ms,
-    removal_refusal,
-    retention_refusal,
-)
+from rucket.state.object_lock import lock_clock_ms, removal_refusal, retention_refusal
 from rucket.state.object_versions import (
     VERSIONING_ENABLED,
     find_version,
@@ -73,7 +69,6 @@ if TYPE_CHECKING:
     from rucket.state.object_versions import Version
 
 ANY_ETAG = "*"
-_TAG_TIMES_VERSION = 6
 
 
 def no_such_bucket() -> Rejected:
@@ -335,7 +330,7 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
 
 def _may_start_replication(command: ChangeObject, transaction: Transaction) -> bool:
     """Returns whether a change needs a timestamp, because a replication rule may filter by tag."""
-    if command.changes.tags is None or cluster_version(transaction) < _TAG_TIMES_VERSION:
+    if command.changes.tags is None or cluster_version(transaction) < TAG_TIMES_VERSION:
         return False
     bucket = find_bucket(transaction, command.bucket_name)
     return bucket is not None and REPLICATION in bucket.configurations

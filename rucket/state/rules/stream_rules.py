@@ -10,8 +10,9 @@ A stream has a log position and any number of key-value pairs, which are called 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from rucket.model.feature_versions import ADVANCING_STREAMS_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import EndStream, NoteStream
@@ -27,8 +28,6 @@ REMOTE_LOG_PREFIX = "heard/"
 """The name prefix of streams whose positions refer to another region's log."""
 
 _STREAMS_MAX = 10_000
-
-_ADVANCES_FROM_VERSION: Final = 4
 
 
 def update_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outcome:
@@ -53,7 +52,7 @@ def _is_outdated(command: NoteStream, transaction: Transaction) -> bool:
     This happens when a stalled former leader reports its progress late. The log may have been
     truncated up to the stored position, so the stream must not move back.
     """
-    if not command.only_advances or cluster_version(transaction) < _ADVANCES_FROM_VERSION:
+    if not command.only_advances or cluster_version(transaction) < ADVANCING_STREAMS_VERSION:
         return False
     stored = stream_position(transaction, command.name)
     if stored is None or command.position is None:

@@ -10,12 +10,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
 from rucket.state.entities import supports_entities
 from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.outcomes import Committed
-from rucket.state.quota_counters import QUOTAS_VERSION, sync_all_quota_counters
+from rucket.state.quota_counters import sync_all_quota_counters
 from rucket.state.rows import USER
 from rucket.state.users.user_names import index_user
 from rucket.state.users.user_view import convert_user

@@ -37,6 +37,7 @@ from rucket.model.errors import (
     OperatingError,
     StorageFullError,
 )
+from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of
@@ -74,8 +75,6 @@ REPLICA_HEADROOM_BYTES: Final = 32 * 1024 * 1024
 and the index.
 """
 
-MIRRORS_VERSION: Final = 5
-"""From this cluster version on, replicas are spread over all devices and packed into mirrors."""
 
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
 _LOCATIONS_MAX: Final = 16 * 1024

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import NoSuchUser
+from rucket.model.feature_versions import DISABLED_USERS_VERSION
 from rucket.service.authorization.admin_actions import authorize_admin_action, is_in_root_account
 from rucket.service.identity.iam import find_iam_user
-from rucket.service.identity.user_administration import DISABLED_USERS_VERSION
 from rucket.service.minio.admin_action_translation import SET_USER_STATUS
 from rucket.service.minio.users import set_user_disabled
 from rucket.service.node_versions import require_version

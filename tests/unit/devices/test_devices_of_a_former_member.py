@@ -13,8 +13,8 @@ from rucket.devices.administration import DeviceAdministration
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError
+from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.ports.index import Table
-from rucket.store.blobs.node_blobs import MIRRORS_VERSION
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.unit.jobs.scrub_world import ScrubWorld
 from tests.unit.store.blobs.replica_node import segment_of

@@ -10,6 +10,7 @@ import pytest
 
 from rucket.jobs import garbage
 from rucket.jobs.garbage import GarbageCollector, remove_orphans
+from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId
 from rucket.ports.index import IndexReader, Row, Snapshot, Table
 from rucket.service.gc_watermark import publish_watermark
@@ -17,7 +18,6 @@ from rucket.service.reading import ContentStream
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import applied_position
-from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
 from tests.unit.service.world import World

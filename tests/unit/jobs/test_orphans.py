@@ -12,6 +12,7 @@ import pytest
 
 from rucket.jobs.garbage import remove_orphans
 from rucket.model.errors import DeviceUnavailableError
+from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, Part
 from rucket.ports.index import Table
@@ -30,7 +31,7 @@ from rucket.state.inspection.recount import all_rows
 from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed
 from rucket.state.rules import abandoned_blobs
-from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION, UPLOAD_EXPIRED
+from rucket.state.rules.abandoned_blobs import UPLOAD_EXPIRED
 from tests.unit.service.world import World
 from tests.unit.state.applied_log import metadata
 

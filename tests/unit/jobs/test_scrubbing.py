@@ -12,13 +12,13 @@ import pytest
 from rucket.jobs.garbage import ORPHAN_AGE_MS_MIN, remove_orphans
 from rucket.jobs.scrubbing import progress_of
 from rucket.model.errors import CorruptionError, CorruptRowError, DeviceError
+from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import IndexReader, ReadSnapshot, Row, Table
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import object_row_key, put_statistics
-from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 from tests.unit.collecting import collect_garbage
 from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
 

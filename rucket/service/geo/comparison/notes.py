@@ -15,6 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.comparison_messages import PassReport, Trigger
+from rucket.model.feature_versions import RECORDED_PURGES_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import Hlc, Record
 from rucket.service.commits import committed, new_commit_id
@@ -41,7 +42,6 @@ _PURGED_KEY: Final = b"purged"
 _PEER_PREFIX: Final = b"peer/"
 _PEERS_MAX: Final = 1000
 
-_RECORDS_PURGES_FROM_VERSION: Final = 6
 _UNRECORDED_PURGE_AGE_MS: Final = 24 * 60 * 60 * 1000
 """The age at which earlier releases purge a tombstone, without recording that they did."""
 
@@ -225,7 +225,7 @@ async def record_baseline(context: ServiceContext) -> None:
     """Fixes the horizon of earlier releases, once no such release can run in this region again."""
     with context.index.snapshot() as snapshot:
         is_recorded = _timestamp(snapshot, _BASELINE_KEY) is not None
-        if is_recorded or cluster_version(snapshot) < _RECORDS_PURGES_FROM_VERSION:
+        if is_recorded or cluster_version(snapshot) < RECORDED_PURGES_VERSION:
             return
         horizon = _unrecorded_horizon(snapshot, context.clock.wall_ms())
     await commit_notes(context, StreamNote(_BASELINE_KEY, _TIMESTAMP.encode(horizon)))

@@ -16,8 +16,8 @@ from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.erasure import Profile, coder_for
+from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.group_messages import (
-    GROUPS_VERSION,
     GroupDigest,
     decode_bulk_read,
     decode_confirmations,

@@ -1,0 +1,46 @@
+"""The first cluster version of each feature.
+
+A feature may be used only once the cluster version has reached the feature's version, because a
+rolling upgrade runs two releases side by side (`rucket.state.cluster_version`). Old logs replay
+under these numbers, so a released number must never change.
+"""
+
+from typing import Final
+
+ABSENCE_VERSION: Final = 3  # Nodes can be marked out, and can announce maintenance.
+BUCKET_TRANSFER_VERSION: Final = 3  # A bucket can be transferred to another owner.
+DISABLED_USERS_VERSION: Final = 3  # Users can be disabled.
+HOST_DOMAINS_VERSION: Final = 3  # Hosts are failure domains, and nodes agree on placement.
+INDEXED_POSITION_VERSION: Final = 3  # Log followers keep their positions in the index.
+JOINING_VERSION: Final = 3  # The index records whether a node has ever joined.
+RELEASED_HOLDS_VERSION: Final = 3  # A version records whether it has ever had a legal hold.
+
+ABANDON_BLOBS_VERSION: Final = 4  # All nodes apply `AbandonBlobs`.
+ADVANCING_STREAMS_VERSION: Final = 4  # A late report cannot move a stream's position back.
+ENTITIES_VERSION: Final = 4  # The index stores entities.
+FOREIGN_TOMBSTONES_VERSION: Final = 4  # Tombstones of a conflicting remote bucket are kept.
+
+AUDIT_VERSION: Final = 5  # Commands may carry audit records.
+EPOCH_VERSION: Final = 5  # The index stores the authorization epoch.
+GROUPS_VERSION: Final = 5  # All nodes support requests for placement groups and batches of blobs.
+IAM_VERSION: Final = 5  # The index stores IAM records.
+KEY_USES_VERSION: Final = 5  # The index records when access keys were last used.
+LINK_VERSION: Final = 5  # All nodes support the blob link.
+MIRRORS_VERSION: Final = 5  # Replicas are spread over all devices and packed into mirrors.
+NEW_KEYS_VERSION: Final = 5  # All nodes support the newer condition keys (`is_new_key`).
+NOTIFICATIONS_VERSION: Final = 5  # Buckets have notification rules, and events have an origin.
+QUOTAS_VERSION: Final = 5  # Quotas are enforced.
+REVISIONS_VERSION: Final = 5  # All nodes support `revision_condition`.
+SERVICE_KEYS_VERSION: Final = 5  # The index stores service keys.
+SESSIONS_VERSION: Final = 5  # Temporary credentials are issued.
+
+DELEGATION_VERSION: Final = 6  # All nodes enforce a `Delegation`.
+DELETION_MARKERS_VERSION: Final = 6  # Deleted groups and policies leave a marker.
+EXPIRATIONS_VERSION: Final = 6  # Commands may carry the facts behind a lifecycle action.
+IGNORED_ACLS_VERSION: Final = 6  # A bucket can ignore ACLs.
+MASTER_KEYS_VERSION: Final = 6  # The index records master keys and their usage.
+PENDING_FROM_VERSION: Final = 6  # Every node retries and reports pending versions.
+RECORDED_PURGES_VERSION: Final = 6  # The index records which tombstones may have been purged.
+RETURNED_VERSIONS_VERSION: Final = 6  # A region records when its own versions come back.
+REVIVAL_VERSION: Final = 6  # `MergeVersion` may carry the state of a bucket.
+TAG_TIMES_VERSION: Final = 6  # A tag change that may start replication has a timestamp.

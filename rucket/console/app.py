@@ -15,8 +15,7 @@ from starlette.routing import Match, Route
 from rucket.console import pages, sign_in, single_sign_on
 from rucket.console.api import ApiError
 from rucket.console.csrf import require_token
-from rucket.console.errors import error_response, sign_in_again
-from rucket.console.page import FormError, Page
+from rucket.console.page import SESSION_COOKIE, FormError, Page
 from rucket.console.responses import ResponseSender
 from rucket.console.sections import get
 from rucket.console.site import Site
@@ -125,3 +124,37 @@ async def _handle(page: Page, route: PageRoute | None) -> Response:
 
 async def _home(page: Page) -> Response:
     return page.redirect(page.url("/buckets"))
+
+
+def error_response(page: Page, error: ApiError) -> Response:
+    """Renders an error as JSON for scripts, as an alert for htmx, or otherwise as a full page."""
+    if _is_script(page):
+        message = error.explanation or error.message
+        return page.json_response({"error": {"code": error.code, "message": message}}, error.status)
+    template = "error_alert.html" if page.is_htmx else "error.html"
+    response = page.render(template, error.status, error=error)
+    response.headers["x-rucket-error"] = "true"
+    return response
+
+
+def sign_in_again(page: Page) -> Response:
+    """Responds to a request that has no valid session."""
+    if page.is_htmx or _is_script(page):
+        # The script adds the address of the page that the user sees.
+        error = {"code": "SessionEnded", "message": "Your session has ended. Sign in again."}
+        response = page.json_response({"error": error}, HTTPStatus.UNAUTHORIZED)
+    else:
+        can_return = page.request.method == "GET" and page.request.scope["path"] != "/"
+        response = page.redirect(
+            page.url(
+                "/sign-in",
+                next=page.own_url if can_return else None,
+                ended=None if page.session is None else 1,
+            )
+        )
+    page.site.cookies.clear(page.request, response, SESSION_COOKIE)
+    return response
+
+
+def _is_script(page: Page) -> bool:
+    return page.request.headers.get("x-requested-with") == "fetch"

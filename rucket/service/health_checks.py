@@ -7,19 +7,20 @@ serve. If a check contacts a device or another node, concurrent requests share a
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError, S3Error
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
-from rucket.service.capacity_health import CapacityHealth
-from rucket.service.quorum_health import QuorumHealth
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.state.master_keys import keys_only_on_peers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from rucket.ports.clock import Clock
+    from rucket.ports.cluster import Cluster
     from rucket.ports.devices import Devices
+    from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
 
 _TIMEOUT_S: Final = 5.0
@@ -29,6 +30,11 @@ _PAUSE_FACTOR: Final = 4
 
 The pause prevents anonymous requests from keeping the cluster busy.
 """
+
+CHECK_INTERVAL_S: Final = 2.0
+
+WAIT_S_MAX: Final = 5.0
+"""How long to wait for a quorum. This allows enough time for a leader election."""
 
 
 class _SharedCheck:
@@ -142,3 +148,81 @@ class HealthChecks:
 
 def _has_working_device(devices: Devices) -> bool:
     return any(devices.check(number).state == "ok" for number in devices.paths())
+
+
+class CapacityHealth:
+    """Checks the capacity periodically, starting with the first readiness probe.
+
+    A readiness probe does not wait for the capacity check, because devices and other nodes may be
+    slow. The check runs on its own schedule instead. Each probe reaches only one of many gateways,
+    so if probes triggered the check, the other gateways would be left with stale results.
+
+    Args:
+        is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
+            The call is blocking.
+    """
+
+    def __init__(self, is_full_unlike_peers: Callable[[], bool], tasks: Tasks) -> None:
+        self._is_full_unlike_peers = is_full_unlike_peers
+        self._tasks = tasks
+        self._is_checking = False
+        self._was_full_unlike_peers = False
+
+    def is_healthy(self) -> bool:
+        """Returns False if, at the last check, this node was full and most other nodes were not."""
+        if not self._is_checking:
+            self._is_checking = True
+            self._tasks.spawn(self._check_periodically(), "room-health")
+        return not self._was_full_unlike_peers
+
+    async def _check_periodically(self) -> NoReturn:
+        try:
+            while True:
+                try:
+                    self._was_full_unlike_peers = await self._tasks.run_blocking(
+                        self._is_full_unlike_peers
+                    )
+                except OperatingError:
+                    self._was_full_unlike_peers = (
+                        False  # The next write will hit the error and report it.
+                    )
+                await self._tasks.sleep(CHECK_INTERVAL_S)
+        finally:
+            self._is_checking = False
+
+
+class QuorumHealth:
+    """Runs read barriers in the background for readiness probes.
+
+    A node may receive the leader's messages while its own are dropped, or may be cut off from the
+    leader even though its data is intact. Such a node would appear ready while its clients time
+    out. Each readiness probe therefore starts a read barrier. The probe does not wait for the
+    barrier, because a leader election also takes time and is no reason to send clients elsewhere.
+    """
+
+    def __init__(self, cluster: Cluster, tasks: Tasks, clock: Clock) -> None:
+        self._cluster = cluster
+        self._tasks = tasks
+        self._clock = clock
+        self._requested_s: float | None = None
+        self._has_failed = False
+
+    def has_quorum(self) -> bool:
+        """Returns whether a quorum has responded recently, and starts a new barrier if none is
+        running.
+        """
+        now_s = self._clock.monotonic_s()
+        if self._requested_s is None:
+            self._requested_s = now_s
+            self._tasks.spawn(self._run_barrier(), "region-pulse")
+        return not self._has_failed and now_s - self._requested_s < WAIT_S_MAX
+
+    async def _run_barrier(self) -> None:
+        try:
+            await self._cluster.read_barrier()
+        except OperatingError:
+            self._has_failed = True
+        else:
+            self._has_failed = False
+        finally:
+            self._requested_s = None

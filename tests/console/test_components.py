@@ -6,7 +6,7 @@ import pytest
 
 from rucket.console import formatting
 from rucket.console.api import ApiError
-from rucket.console.templating import Templates
+from rucket.console.site import Templates
 
 MARKUP = "<script>'\"&"
 CALLS = [

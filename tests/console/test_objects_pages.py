@@ -16,7 +16,7 @@ import httpx
 import pytest
 
 from rucket.console.pages.objects import archives
-from rucket.console.pages.objects.archive_paths import ArchivePaths
+from rucket.console.pages.objects.archives import ArchivePaths
 from tests.console.client import ConsoleClient, text_of
 from tests.unit.wire.s3.extensions.requests import AWKWARD_KEYS
 

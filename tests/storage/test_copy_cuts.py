@@ -8,8 +8,8 @@ import pytest
 
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.store.blobs.blob_ids import PackedOrigin, new_file_blob_id, packed_blob_id
+from rucket.store.blobs.device_blobs import write_replicas
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.replica_batch import write_replicas
 from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.power_cuts import LostError
@@ -178,7 +178,7 @@ def test_an_intact_file_that_is_kept_is_synced() -> None:
         _repeat_unsynced_copy(lambda site: site.function == REPEATED_COPY)
 
 
-@pytest.mark.parametrize("site", sites_in_source("store/blobs/replica_batch.py"), ids=str)
+@pytest.mark.parametrize("site", sites_in_source("store/blobs/device_blobs.py"), ids=str)
 def test_each_sync_of_a_batch_is_needed(site: Site) -> None:
     """One that is left out is caught."""
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import encode_configuration, find_configuration
-from rucket.model.delegation import Delegation
 from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
@@ -24,6 +23,7 @@ from rucket.state.rules.stream_rules import stream_position
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rucket.model.delegation import Delegation
     from rucket.model.records import BucketInfo
     from rucket.model.replication import ReplicationConfiguration, ReplicationRule
     from rucket.service.context import ServiceContext

@@ -24,10 +24,10 @@ from rucket.model.region_messages import (
     SentEntity,
     SentKey,
     SentRemoval,
+    SentUser,
     SentVersion,
 )
 from rucket.service.geo.pending import PendingVersion
-from rucket.service.geo.sent_users import deletion_of_previous_users, sent_user
 from rucket.service.identity.key_wrapping import export_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
@@ -43,11 +43,15 @@ from rucket.state.changes import (
 )
 from rucket.state.entities import find_entity
 from rucket.state.iam.kinds import entities_to_replicate
+from rucket.state.iam.user_facts import DELETION, stored_facts
 from rucket.state.object_versions import name_of
-from rucket.state.rows import find_access_key, find_user
+from rucket.state.registers import RegisterKind, recorded_changes
+from rucket.state.rows import find_access_key, find_user, find_user_name
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.tombstones import conflict_winner
-from rucket.state.users.user_merging import access_key_changed_hlc
+from rucket.state.users.legacy_users import with_receipts
+from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
+from rucket.state.users.user_view import is_converted
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -373,3 +377,45 @@ class _BatchBuilder:
             "" if user is None else user.canonical_id,
             access_key.user_created_hlc,
         )
+
+
+def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
+    """Returns the current state of a user, or None if the user is deleted and the name is unknown.
+
+    The message has the whole record for regions with earlier cluster versions, and the individually
+    replicated attributes (`facts`) for newer regions. The receiver merges the attributes in a
+    single command, so the user never exists there without their restrictions.
+    """
+    name = find_user_name(snapshot, "canonical_id", change.canonical_id) or change.name
+    if change.access_key_id and (key := find_access_key(snapshot, change.access_key_id)):
+        name = key.user_name
+    if not name:
+        return None
+    user, removed = (
+        find_user(snapshot, name),
+        recorded_changes(snapshot, RegisterKind.USER_REMOVAL, name),
+    )
+    facts = []
+    if user is not None and is_converted(snapshot, user.canonical_id):
+        facts = stored_facts(snapshot, user.canonical_id)
+        user = with_receipts(user, facts)
+    for user_id in removed:
+        facts += [each for each in DELETION.entities_of(snapshot, user_id) if each not in facts]
+    changed_hlc = max([user_changed_hlc(snapshot, name), *(fact.newest_hlc for fact in facts)])
+    return SentUser(name, user, changed_hlc, removed, tuple(facts))
+
+
+def deletion_of_previous_users(sent: SentUser) -> SentUser | None:
+    """Returns a message that deletes earlier users of the same name, or None if there were none.
+
+    This message must be sent first. A region below cluster version 4 deletes a user only when it
+    receives a message that has no user record. Without this message it would keep the deleted user,
+    and rename the new user.
+    """
+    if sent.user is None:
+        return None
+    removed = {each: hlc for each, hlc in sent.removed.items() if each != sent.user.canonical_id}
+    if not removed:
+        return None
+    facts = tuple(fact for fact in sent.facts if fact.key.owner in removed)
+    return SentUser(sent.name, None, sent.changed_hlc, removed, facts)

@@ -16,7 +16,6 @@ from rucket.service.authorization.decision import Decision, Reason, enforce
 from rucket.service.authorization.trust_policy import authorize_web_identity
 from rucket.service.identity.principals import find_policy_id, resolve_role, resolve_user
 from rucket.service.identity.users import find_requester
-from rucket.service.sessions.claimed_names import group_names, no_match_error, policy_names
 from rucket.service.sessions.issuer_keys import IssuerKeys
 from rucket.service.sessions.issuing import (
     duration_within,
@@ -33,6 +32,8 @@ from rucket.service.sessions.web_tokens import (
     UnverifiedToken,
     audiences_of,
     check_times,
+    claim_at,
+    names_in,
     subject_of,
 )
 from rucket.state.iam.kinds import RecordType
@@ -51,6 +52,8 @@ SESSION_CLAIMS: Final = ("amr", "email", "preferred_username")
 
 _TAGS_CLAIM: Final = "https://aws.amazon.com/tags"
 _SOURCE_IDENTITY_CLAIM: Final = "https://aws.amazon.com/source_identity"
+
+_NAME_LENGTH_MAX: Final = 2048
 
 
 class _TagsClaim(msgspec.Struct):
@@ -228,3 +231,61 @@ def _with_tags_of(claims: dict[str, Any], request: SessionRequest) -> SessionReq
         raise InvalidIdentityToken(
             f"The session tags or the source identity in the token are invalid: {error}"
         ) from error
+
+
+def group_names(issuer: Issuer, claims: dict[str, Any]) -> list[str]:
+    """Returns the IAM groups that a token selects.
+
+    Raises:
+        AccessDenied: The issuer omitted the groups, so their Deny statements could not be applied.
+    """
+    claim = issuer.groups_claim
+    value = claim_at(claims, claim)
+    if value is None and _is_omitted(claims, claim):
+        raise AccessDenied(
+            f"The identity provider left the {claim} claim out of the token. Entra ID does this "
+            "for members of more than 200 groups. Ask an administrator to send only the groups "
+            "that are assigned to the application."
+        )
+    if isinstance(value, str) and value in issuer.group_map:  # The value may contain commas.
+        return list(issuer.group_map[value])
+    return [
+        name
+        for each in names_in(claims, claim)
+        # Keycloak reports a group by its path, which starts with a slash.
+        for name in issuer.group_map.get(each, (each.removeprefix("/"),))
+        if _can_be_iam_name(name)
+    ]
+
+
+def policy_names(issuer: Issuer, claims: dict[str, Any]) -> list[str]:
+    """Returns the names and ARNs of the managed policies that a token selects."""
+    return list(filter(_can_be_iam_name, names_in(claims, issuer.policies_claim)))
+
+
+def no_match_error(issuer: Issuer, claims: dict[str, Any], account_id: str) -> AccessDenied:
+    """Explains why a token selects no group or policy."""
+    configured = [each for each in (issuer.groups_claim, issuer.policies_claim) if each]
+    names = " or ".join(configured)
+    if all(claim_at(claims, each) is None for each in configured):
+        return AccessDenied(
+            f"The token has no {names} claim. Ask an administrator to check your memberships, the "
+            "requested scopes, and the claims that the identity provider adds to ID tokens."
+        )
+    return AccessDenied(
+        f"The token's {names} claim does not match any group or policy in account {account_id}. "
+        "Ask an administrator for access."
+    )
+
+
+def _is_omitted(claims: dict[str, Any], claim: str) -> bool:
+    """Source: OpenID Connect Core 1.0, section 5.6.2. Entra ID also uses ``hasgroups``."""
+    distributed = claims.get("_claim_names")
+    return (isinstance(distributed, dict) and claim in distributed) or (
+        claim == "groups" and claims.get("hasgroups") in (True, "true")
+    )
+
+
+def _can_be_iam_name(name: str) -> bool:
+    """IAM names are case-insensitive. Non-ASCII letters must not match through case folding."""
+    return name.isascii() and len(name) <= _NAME_LENGTH_MAX

@@ -13,14 +13,19 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import islice
+from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import BackupTargetError, ClusterRequiredError, CorruptionError
 from rucket.ports.tasks import for_each_concurrently
-from rucket.store.backups.blob_pieces import probe_blob, put_blob
+from rucket.store.backups.blob_pieces import (
+    PIECE_FILE_SIZE_BYTES_MAX,
+    PIECE_FILE_SIZE_BYTES_MIN,
+    parse_piece_name,
+    probe_blob,
+    put_blob,
+)
 from rucket.store.backups.blob_table import BlobTable
-from rucket.store.backups.inventory import Inventory
 from rucket.store.backups.manifest import (
     COMPLETE,
     UNFINISHED,
@@ -282,3 +287,42 @@ class _Transfer:
         if not count:
             self.problems[blob_id.hex()] = reason
         return count
+
+
+class Inventory:
+    """An inventory of a target's blobs. The constructor blocks while it lists the target.
+
+    A listing can prove that a file exists, but not that a file is missing.
+    """
+
+    def __init__(self, target: BackupTarget) -> None:
+        # The number of consecutive pieces from piece 0 on. It is negative if more may be needed.
+        self._counts = BlobTable()
+        pieces = (
+            (*piece, file.size_bytes)
+            for file in target.list_blob_files()
+            if (piece := parse_piece_name(file.name)) is not None
+            and (file.size_bytes is None or file.size_bytes >= PIECE_FILE_SIZE_BYTES_MIN)
+        )
+        for blob_id, group in groupby(pieces, key=lambda piece: piece[0]):
+            sizes = {number: size_bytes for _, number, size_bytes in group}
+            count = 0
+            while count in sizes:
+                count += 1
+            if count:
+                last = sizes[count - 1]
+                is_complete = (
+                    count == len(sizes) and last is not None and last < PIECE_FILE_SIZE_BYTES_MAX
+                )
+                self._counts.add(blob_id, count if is_complete else -count)
+
+    def piece_count(self, blob_id: BlobId) -> int:
+        """Counts a blob's pieces in the listing, from the first piece up to the first gap."""
+        return abs(self._counts.get(blob_id) or 0)
+
+    def is_complete(self, blob_id: BlobId) -> bool:
+        """Returns whether the listing shows that all pieces of a blob exist.
+
+        That is certain only if the last listed piece is smaller than the maximum piece size.
+        """
+        return (self._counts.get(blob_id) or 0) > 0

@@ -9,28 +9,27 @@ have been extracted from its segment, or may have a format 1 ID that only resemb
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
 from rucket import removal
-from rucket.model.errors import DeviceError
-from rucket.ports.blobs import DeviceBlobStore
+from rucket.model.errors import CorruptionError, DeviceError
+from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.listing import Pager, merge_groups, merge_walks
 from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
-from rucket.store.blobs.replica_batch import write_replicas
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from rucket.model.names import BlobId
-    from rucket.ports.blobs import BlobReader, BlobWriter
-    from rucket.ports.disk import Buffer
+    from rucket.ports.blobs import BlobReader
+    from rucket.ports.disk import Buffer, Disk
     from rucket.store.blobs.deferred_sync import DeferredSync
-    from rucket.store.blobs.file_blobs import FileBlobs
+    from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
     from rucket.store.blobs.listing import ListedBlob
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 
@@ -167,3 +166,93 @@ class DeviceBlobs(DeviceBlobStore):
         """See `AdoptingBlobs.list_groups`."""
         stores = (self.files, self.packed, self.mirrors)
         return merge_groups(each.list_groups(groups) for each in stores)
+
+
+def write_replicas(disk: Disk, files: FileBlobs, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
+    """Writes replicas of another node's blobs under the given IDs. Durable on return.
+
+    Each replica is a separate file. Blobs that were packed side by side share a directory, so a
+    single directory sync covers many replicas.
+
+    Raises:
+        StorageFullError, DeviceError: a blob cannot be written. Others may already have been
+            stored.
+    """
+    writers: list[FileBlobWriter] = []
+    try:
+        for blob_id, data in replicas:
+            writer = files.create_replica(blob_id, None)  # A single write needs no preallocation.
+            writers.append(writer)
+            writer.write(data)
+            writer.complete()
+        for writer in writers:
+            writer.sync_file()
+        for writer in writers:
+            writer.link()
+        for directory in dict.fromkeys(writer.directory for writer in writers):
+            disk.sync_directory(directory)
+    except BaseException:
+        for writer in writers:
+            writer.abort()
+        raise
+    for writer in writers:
+        writer.close()
+
+
+class BufferedReplica(BlobWriter):
+    """A `BlobWriter` that buffers a blob in memory and passes it to a callback when finished."""
+
+    def __init__(
+        self, blob_id: BlobId, store_replicas: Callable[[Sequence[tuple[BlobId, Buffer]]], None]
+    ) -> None:
+        self._blob_id = blob_id
+        self._store_replicas = store_replicas
+        self._chunks: list[bytes] = []
+
+    @property
+    @override
+    def blob_id(self) -> BlobId:
+        return self._blob_id
+
+    @override
+    def reserve(self) -> BlobId:
+        return self._blob_id
+
+    @override
+    def write(self, data: Buffer) -> None:
+        self._chunks.append(bytes(data))
+
+    @override
+    def finish(self) -> BlobId:
+        self._store_replicas([(self._blob_id, b"".join(self._chunks))])
+        self._chunks.clear()
+        return self._blob_id
+
+    @override
+    def abort(self) -> None:
+        self._chunks.clear()
+
+
+def read_bulk(
+    open_blob: Callable[[BlobId], BlobReader], blob_ids: Sequence[BlobId], size_bytes_max: int
+) -> list[bytes | None]:
+    """See `ReplicaStore.read_bulk`."""
+    bodies: list[bytes | None] = []
+    total_bytes = 0
+    for blob_id in blob_ids:
+        body = None
+        try:
+            with closing(open_blob(blob_id)) as reader:
+                size_bytes = reader.size_bytes
+                if size_bytes <= size_bytes_max:
+                    if total_bytes + size_bytes > size_bytes_max:
+                        break
+                    body = reader.read(0, size_bytes)
+                    total_bytes += size_bytes
+        except (CorruptionError, FileNotFoundError):
+            pass
+        except DeviceError as error:
+            if error.is_exhaustion:
+                raise
+        bodies.append(body)
+    return bodies

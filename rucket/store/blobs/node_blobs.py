@@ -41,15 +41,13 @@ from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of
-from rucket.store.blobs.buffered_replica import BufferedReplica
-from rucket.store.blobs.bulk_reading import read_bulk
+from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.listing import Pager, merge_groups, merge_walks, read_ahead
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
-from rucket.store.blobs.placement import Candidate, choose_device
-from rucket.store.blobs.replica_spread import DeviceShare, ReplicaSpread
+from rucket.store.blobs.placement import Candidate, DeviceShare, ReplicaSpread, choose_device
 from rucket.store.reserve import free_beyond_reserve
 
 if TYPE_CHECKING:

@@ -1,14 +1,19 @@
-"""Chooses the device for a new blob. This module performs no I/O.
+"""Chooses the device for a new blob, a replica or a fragment. This module performs no I/O.
 
-The choice is random, with a probability proportional to weight times free space. Devices of equal
-weight therefore become full at the same time regardless of size, and processes need no
-coordination.
+For a new blob, the choice is random, with a probability proportional to weight times free space.
+Devices of equal weight therefore become full at the same time regardless of size, and processes
+need no coordination.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from functools import lru_cache
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -17,6 +22,8 @@ if TYPE_CHECKING:
 
 SPACE_MARGIN_BYTES: Final = 2 * 1024 * 1024
 """Free space required in addition to the blob, for checksums, directories and other writes."""
+
+_CACHED_RANKINGS_MAX: Final = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,3 +67,44 @@ def choose_device(
         if point < 0:
             return candidate
     return eligible[-1]
+
+
+class DeviceShare(NamedTuple):
+    """A device and its relative share of the replicas. A share of 0 means no new replicas."""
+
+    number: int
+    share: float
+    storage_classes: frozenset[str]
+
+
+class ReplicaSpread:
+    """Ranks a fixed set of devices for each blob, and caches the rankings.
+
+    The ranking uses weighted rendezvous hashing on the blob ID. A device's share is its weight
+    multiplied by its capacity. All processes compute the same ranking, so a read finds a replica on
+    the first device that it tries. Adding or removing a device normally leaves the other devices in
+    the same relative order. All blobs of a segment have the same ranking, so they share a mirror.
+    """
+
+    def __init__(self, devices: Sequence[DeviceShare]) -> None:
+        self._devices = devices
+        self._classes = {device.number: device.storage_classes for device in devices}
+        self._ranked = lru_cache(maxsize=_CACHED_RANKINGS_MAX)(self._rank)
+
+    def ranked(self, blob_id: bytes) -> Sequence[int]:
+        """Returns the numbers of all devices, starting with the device that should hold a blob."""
+        return self._ranked(blob_id[:PREFIX_SIZE_BYTES])
+
+    def _rank(self, prefix: bytes) -> Sequence[int]:
+        # A replica does not carry its storage class. If the nodes are configured alike, the local
+        # device with the number in the ID serves the same classes as the blob's first device.
+        preferred_classes = self._classes.get(prefix[1], frozenset())
+
+        def order(device: DeviceShare) -> tuple[bool, bool, bool, float]:
+            digest = blake2b(prefix + bytes([device.number]), digest_size=6).digest()
+            draw = (int.from_bytes(digest, "big") + 0.5) / (1 << 48)
+            classes = device.storage_classes
+            distance = -math.log(draw) / (device.share or 1.0)
+            return not device.share, classes != preferred_classes, bool(classes), distance
+
+        return tuple(device.number for device in sorted(self._devices, key=order))

@@ -6,13 +6,16 @@ incomplete. It also stops work for clients that have disconnected.
 
 from __future__ import annotations
 
+import json
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.denials import EXPLAIN_HEADER
+import msgspec
+
+from rucket.model.denials import DENIAL_HEADER, EXPLAIN_HEADER
 from rucket.ports.asgi import CIPHER_SUITE, IS_OVER_CONNECTION_LIMIT, TLS_VERSION
 from rucket.service.authorization.decision import DecisionTrail
-from rucket.wire.s3.denial_header import denial_header
+from rucket.service.authorization.explanations import denial_of
 from rucket.wire.s3.protocol.body import IncomingBytes
 
 if TYPE_CHECKING:
@@ -40,6 +43,10 @@ _WITHOUT_CONTENT_LENGTH = frozenset({204, 304})
 _SERVER = (b"server", b"Rucket")
 _CLOSE = (b"connection", b"close")
 _CONTENT_LENGTH = b"content-length"
+
+_FIELD_LENGTH_MAX: Final = 256
+_HEADER_SIZE_BYTES_MAX: Final = 3072
+"""The size limit for the header. By default, nginx rejects response headers over 4 KiB in total."""
 
 
 class Exchange:
@@ -226,3 +233,34 @@ def _header_value(value: str) -> bytes:
         return value.encode("latin-1")
     except UnicodeEncodeError:
         return value.encode()
+
+
+def denial_header(
+    trail: DecisionTrail, operation: str, request_headers: Mapping[str, str]
+) -> list[tuple[bytes, bytes]]:
+    """Returns the header that explains why a request was denied.
+
+    The list is empty unless the client asked for an explanation and is allowed to see it.
+
+    Presigned URLs and form uploads get no explanation, because they are used by someone other than
+    the signer.
+    """
+    is_signer = "authorization" in request_headers and operation != "PostObject"
+    summary = trail.denial_in_own_account()
+    if request_headers.get(EXPLAIN_HEADER) != "true" or not is_signer or summary is None:
+        return []
+    length = _FIELD_LENGTH_MAX
+    while True:
+        shortened = summary._replace(
+            resource=_shorten(summary.resource, length),
+            policy=_shorten(summary.policy, length),
+            statement=_shorten(summary.statement, length),
+        )
+        value = json.dumps(msgspec.to_builtins(denial_of(shortened)), separators=(",", ":"))
+        if len(value) <= _HEADER_SIZE_BYTES_MAX or length == 1:
+            return [(DENIAL_HEADER.encode(), value.encode())]
+        length //= 2
+
+
+def _shorten(text: str, length: int) -> str:
+    return text if len(text) <= length else f"{text[:length]}..."

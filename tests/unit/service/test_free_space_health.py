@@ -1,7 +1,7 @@
 """The readiness of a node whose devices fill up."""
 
 from rucket.model.errors import OperatingError
-from rucket.service.capacity_health import CHECK_INTERVAL_S, CapacityHealth
+from rucket.service.health_checks import CHECK_INTERVAL_S, CapacityHealth
 from tests.simulator.single_process import Run
 
 

@@ -6,7 +6,7 @@ import asyncio
 
 from rucket.model.errors import CommitUnknownError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.quorum_health import WAIT_S_MAX, QuorumHealth
+from rucket.service.health_checks import WAIT_S_MAX, QuorumHealth
 from tests.unit.cluster_fakes import FakeCluster
 from tests.unit.fakes import FakeClock
 

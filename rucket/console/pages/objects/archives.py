@@ -7,7 +7,9 @@ directory is held in memory, which is why the number of objects is limited.
 from __future__ import annotations
 
 import asyncio
+import re
 import stat
+import unicodedata
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
@@ -16,7 +18,6 @@ from stream_zip import ZIP_AUTO, async_stream_zip
 from rucket.console.api import optional
 from rucket.console.downloads import untrusted_response
 from rucket.console.page import FormError
-from rucket.console.pages.objects.archive_paths import ArchivePaths
 from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of, name_of
 
@@ -35,6 +36,10 @@ _CHUNK_BYTES: Final = 256 * 1024
 _READ_TIMEOUT_S: Final = 120
 _DIRECTORY_SEARCH_BYTES: Final = 128 * 1024
 _NOTICE: Final = b"\nThis archive is incomplete, because an object could not be read.\n"
+
+_FORBIDDEN: Final = re.compile(r'[\x00-\x1f\x7f\\:*?"<>|]|[. ](?=[. ]*\Z)')
+_DEVICE: Final = re.compile(r"(con|prn|aux|nul|com\d|lpt\d) *(\.|\Z)", re.IGNORECASE)
+_SEGMENT_BYTES_MAX: Final = 240
 
 
 async def download_folder(page: Page) -> Response:
@@ -139,3 +144,45 @@ async def _data_of(stream: Stream | None) -> AsyncIterator[bytes]:
             f"The ZIP download failed, because the last {remaining} bytes of an object were not "
             "received."
         )
+
+
+class ArchivePaths:
+    """Gives each key its own relative path, even on a file system that ignores case.
+
+    Attributes:
+        size: The number of characters that are held in memory.
+    """
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._folders: dict[tuple[str, str], str] = {}
+        self._uses: dict[str, int] = {}
+
+    def name_of(self, path: str) -> str:
+        """Returns the member name for a relative key. A folder's name ends with a slash."""
+        *segments, last = path.split("/")
+        parent = ""
+        for segment in segments:
+            if (parent, segment) not in self._folders:
+                self._folders[parent, segment] = self._unique_name(parent, segment) + "/"
+            parent = self._folders[parent, segment]
+        return self._unique_name(parent, last) if last else parent
+
+    def _unique_name(self, parent: str, segment: str) -> str:
+        safe = segment.encode()[:_SEGMENT_BYTES_MAX].decode(errors="ignore")
+        safe = _FORBIDDEN.sub("_", safe) or "_"
+        if _DEVICE.match(safe):
+            safe = f"_{safe}"
+        stem, dot, suffix = safe.rpartition(".") if "." in safe[1:] else (safe, "", "")
+        name = parent + safe
+        first = _folded(name)
+        while _folded(name) in self._uses:
+            self._uses[first] += 1
+            name = f"{parent}{stem} ({self._uses[first]}){dot}{suffix}"
+        self._uses[_folded(name)] = 1
+        self.size += len(name)
+        return name
+
+
+def _folded(name: str) -> str:
+    return unicodedata.normalize("NFC", name).casefold()

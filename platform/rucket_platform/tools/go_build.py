@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import tempfile
 from collections import deque
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,10 +19,17 @@ from rucket_platform.errors import ToolError
 from rucket_platform.resources import resource
 from rucket_platform.tools.build_process import build_process
 from rucket_platform.tools.language_host import wrap_language_host
-from rucket_platform.tools.pinned import LANGUAGE_HOST_VERSION, PULUMI_VERSION
+from rucket_platform.tools.pinned import (
+    LANGUAGE_HOST_VERSION,
+    PULUMI_VERSION,
+    cache_directory,
+    release_platform,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from rucket_platform.tools.progress import Progress
 
 MODULES_DIRECTORY = resource("tools")
 
@@ -65,6 +73,13 @@ _LANGUAGE_HOST = Module(
     LANGUAGE_HOST_VERSION,
     _PULUMI_VERSION_VARIABLE,
 )
+YAML_HOST = Module(
+    "language-yaml",
+    "github.com/pulumi/pulumi-yaml/cmd/pulumi-language-yaml",
+    "pulumi-language-yaml",
+    "1.25.0",
+    "github.com/pulumi/pulumi-yaml/pkg/version.Version",
+)
 TOXIPROXY = Module(
     "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server", "toxiproxy-server", "2.5.0"
 )
@@ -90,6 +105,26 @@ def build_from_modules(destination: Path, show: Callable[[str], None]) -> None:
 def build_module(module: Module, destination: Path, show: Callable[[str], None]) -> None:
     """Like `build_from_modules`, but builds a single executable."""
     _build(_find_go(module.executable), module, destination, show)
+
+
+def ensure_module(module: Module, progress: Progress, *, typical_duration: str) -> Path:
+    """Return the module's cached executable, building it first if necessary.
+
+    Raises:
+        ToolError: Go is missing, or the build failed.
+    """
+    cached = cache_directory() / f"{module.executable}-{module.version}-{release_platform()}"
+    if os.access(cached, os.X_OK):
+        return cached
+    cached.parent.mkdir(parents=True, exist_ok=True)
+    title = f"building {module.directory} {module.version} from its Go module (first run only)"
+    with (
+        tempfile.TemporaryDirectory(dir=cached.parent, prefix="installing-") as staging,
+        progress.step(title, typical_duration=typical_duration) as show,
+    ):
+        build_module(module, Path(staging), show)
+        (Path(staging) / module.executable).replace(cached)
+    return cached
 
 
 def _find_go(tool: str, alternative: str = "") -> str:

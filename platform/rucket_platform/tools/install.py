@@ -11,12 +11,12 @@ import re
 import shutil
 import subprocess
 import tempfile
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ToolError
-from rucket_platform.tools.go_build import build_from_modules
+from rucket_platform.tools.go_build import YAML_HOST, build_from_modules, ensure_module
 from rucket_platform.tools.pinned import (
     OLDEST_PULUMI,
     PULUMI_VERSION,
@@ -43,8 +43,19 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
     Raises:
         ToolError: The tools are unavailable. The message explains what to install.
     """
-    cache = cache_directory()
-    cached = cache / toolset_name() / "bin"
+    if (tools := installed_tools(progress)) is not None:
+        return tools
+    cache, cached = cache_directory(), _cached_directory()
+    cache.mkdir(parents=True, exist_ok=True)
+    with _exclusive(cache / "install.lock", progress):
+        if is_complete(cached):
+            return ToolSet(cached, "already installed by another process")
+        return ToolSet(cached, _install(cached.parent, progress, releases_url))
+
+
+def installed_tools(progress: Progress) -> ToolSet | None:
+    """Return the tools on PATH or in the cache, or None if they would have to be installed."""
+    cached = _cached_directory()
     pulumi = shutil.which("pulumi")
     if pulumi is not None and Path(pulumi).parent != cached:
         problem = _incompatibility(Path(pulumi))
@@ -53,11 +64,28 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
         progress.log(f"cannot use {pulumi}: {problem}. Falling back to Pulumi {PULUMI_VERSION}.")
     if is_complete(cached):
         return ToolSet(cached, "already installed")
-    cache.mkdir(parents=True, exist_ok=True)
-    with _exclusive(cache / "install.lock", progress):
-        if is_complete(cached):
-            return ToolSet(cached, "already installed by another process")
-        return ToolSet(cached, _install(cached.parent, progress, releases_url))
+    return None
+
+
+def ensure_yaml_host(tools: ToolSet, progress: Progress) -> Path:
+    """Return Pulumi's language host for YAML programs, adding it to Rucket's Pulumi if necessary.
+
+    Raises:
+        ToolError: The build failed, or the user's own Pulumi lacks the language host.
+    """
+    host = tools.pulumi.resolve().with_name(YAML_HOST.executable)
+    if host.exists():
+        return host
+    if tools.directory != _cached_directory():
+        raise ToolError(f"{host} is missing. Reinstall Pulumi, whose releases include that file.")
+    built = ensure_module(YAML_HOST, progress, typical_duration="3 minutes on 2 cores")
+    with suppress(FileExistsError):
+        host.hardlink_to(built)
+    return host
+
+
+def _cached_directory() -> Path:
+    return cache_directory() / toolset_name() / "bin"
 
 
 def _incompatibility(pulumi: Path) -> str | None:

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
-from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket_platform.tools.go_build import TOXIPROXY, build_module
-from rucket_platform.tools.pinned import cache_directory, release_platform
+from rucket_platform.tools.go_build import TOXIPROXY, ensure_module
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from rucket_platform.tools.progress import Progress
 
 
@@ -20,16 +18,4 @@ def ensure_toxiproxy(progress: Progress) -> Path:
     Raises:
         ToolError: Go is missing, or the build failed.
     """
-    name = f"{TOXIPROXY.executable}-{TOXIPROXY.version}-{release_platform()}"
-    cached = cache_directory() / name
-    if os.access(cached, os.X_OK):
-        return cached
-    cached.parent.mkdir(parents=True, exist_ok=True)
-    title = f"building toxiproxy {TOXIPROXY.version} from its Go module (first run only)"
-    with (
-        tempfile.TemporaryDirectory(dir=cached.parent, prefix="installing-") as staging,
-        progress.step(title, typical_duration="under a minute") as show,
-    ):
-        build_module(TOXIPROXY, Path(staging), show)
-        (Path(staging) / TOXIPROXY.executable).replace(cached)
-    return cached
+    return ensure_module(TOXIPROXY, progress, typical_duration="under a minute")

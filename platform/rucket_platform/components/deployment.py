@@ -20,7 +20,7 @@ from rucket_platform.components.host_region import (
     create_check,
     create_shared_secrets,
 )
-from rucket_platform.components.identity import DEPLOYMENT_TYPE, declare_identity, stable_name
+from rucket_platform.components.identity import declare_identity, stable_name
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import kubernetes_locations
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
@@ -28,6 +28,7 @@ from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
+from rucket_platform.provider.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.provider.resources import (
     Certificates,
     CertificatesArgs,
@@ -124,6 +125,19 @@ class Deployment(pulumi.ComponentResource):
         )
         endpoint = {} if self.endpoint is None else {"endpoint": self.endpoint}
         self.register_outputs({"regions": self.regions, **endpoint})
+
+    @property
+    def stack_outputs(self) -> dict[str, Any]:
+        """The stack outputs that `rucketctl` reads."""
+        declared = self._args.topology
+        outputs: dict[str, Any] = {"regions": self.regions}
+        if declared.replicate:
+            outputs["replicates"] = True
+        if self.monitoring is not None:
+            outputs["monitoring"] = self.monitoring
+        if self.endpoint is not None:
+            outputs |= {"endpoint": self.endpoint, "preferred_region": declared.regions[0].name}
+        return outputs
 
     def _create_on_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
         assert self._args.release is not None

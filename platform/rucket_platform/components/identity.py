@@ -6,9 +6,9 @@ from typing import Any
 
 import pulumi
 
+from rucket_platform.provider.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.provider.resources import Identity, IdentityArgs
 
-DEPLOYMENT_TYPE = "rucket:platform:Deployment"
 _ROOT_TYPE = "pulumi:pulumi:Stack"
 
 

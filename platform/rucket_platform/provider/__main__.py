@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import sys
+from typing import Any
 
 _USAGE = "pulumi-resource-rucket is a Pulumi plugin. Pulumi starts it when you run `pulumi up`."
 
@@ -21,7 +22,14 @@ def main() -> None:
 
     gc.freeze()
     gc.enable()
-    serve(RucketProvider(LocalSubstrate()), sys.argv[1:])
+    serve(RucketProvider(LocalSubstrate()), sys.argv[1:], _construct)
+
+
+async def _construct(request: Any, context: Any, engine_address: str) -> Any:
+    # Python programs declare the component themselves, so their providers skip this import.
+    from rucket_platform.stacks.remote_component import construct  # noqa: PLC0415
+
+    return await construct(request, context, engine_address)
 
 
 if __name__ == "__main__":

@@ -31,6 +31,9 @@ if TYPE_CHECKING:
 
     from pulumi.provider.experimental.provider import Provider
 
+    Constructor = Callable[[Any, Any, str], Awaitable[Any]]
+    """Declares a component, given the request, the gRPC context and the engine's address."""
+
 _PARENT_CHECK_PERIOD_S = 0.5
 _THREADS = 128
 _FALLIBLE = ("Configure", "Check", "Diff", "Create", "Read", "Update", "Delete")
@@ -38,6 +41,22 @@ _FALLIBLE = ("Configure", "Check", "Diff", "Create", "Read", "Update", "Delete")
 
 class PlainErrorServicer(ProviderServicer):
     """A provider servicer that reports a `PlatformError` without a stack trace."""
+
+    constructor: Constructor | None = None
+    _has_deployment = False
+
+    async def Construct(self, request: Any, context: Any) -> Any:  # noqa: N802 -- the RPC's name
+        """Declare the deployment for a program in another language."""
+        if self.constructor is None:
+            return await super().Construct(request, context)
+        refusal = "a stack can have only one Deployment. Add regions to it, or use another stack."
+        if not self._has_deployment:
+            self._has_deployment = True
+            try:
+                return await self.constructor(request, context, self._engine_address)
+            except PlatformError as error:
+                refusal = str(error)
+        return await context.abort(grpc.StatusCode.FAILED_PRECONDITION, refusal)
 
     def __getattribute__(self, name: str) -> Any:
         """Wrap the RPC methods that can raise a `PlatformError`."""
@@ -88,7 +107,7 @@ def engine_address(arguments: list[str]) -> str:
     return arguments[-1]
 
 
-def serve(provider: Provider, arguments: list[str]) -> None:
+def serve(provider: Provider, arguments: list[str], constructor: Constructor | None = None) -> None:
     """Serve requests until the engine stops the plugin.
 
     Args:
@@ -96,10 +115,10 @@ def serve(provider: Provider, arguments: list[str]) -> None:
     """
     _exit_with_parent()
     messages.connect(engine_address(arguments))
-    asyncio.run(_serve(provider, arguments))
+    asyncio.run(_serve(provider, arguments, constructor))
 
 
-async def _serve(provider: Provider, arguments: list[str]) -> None:
+async def _serve(provider: Provider, arguments: list[str], constructor: Constructor | None) -> None:
     # The nodes of a new cluster wait for each other, so the pool must not depend on the core count.
     threads = ThreadPoolExecutor(max_workers=_THREADS)
     asyncio.get_running_loop().set_default_executor(threads)
@@ -107,6 +126,7 @@ async def _serve(provider: Provider, arguments: list[str]) -> None:
     servicer = PlainErrorServicer(
         arguments, VERSION, provider, engine_address=engine_address(arguments)
     )
+    servicer.constructor = constructor
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

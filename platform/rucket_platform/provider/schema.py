@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from rucket_platform.provider.component_schema import COMPONENT, DEPLOYMENT_TYPE, component_types
 from rucket_platform.resources import product_version
 from rucket_platform.topology import BUCKET_SETTINGS
 
@@ -68,7 +69,11 @@ def schema(kinds: Iterable[ResourceKind]) -> str:
             "name": PACKAGE,
             "version": VERSION,
             "provider": {"inputProperties": connection},
-            "resources": {kind.token: _resource(kind) for kind in kinds},
+            "resources": {
+                DEPLOYMENT_TYPE: COMPONENT,
+                **{kind.token: _resource(kind) for kind in kinds},
+            },
+            "types": component_types(),
         }
     )
 

@@ -143,7 +143,10 @@ class Engine:
             return {}
         with _as_stack_error():
             outputs = self._cached_outputs or self._stack().outputs()
-        return {name: output.value for name, output in outputs.items()}
+        values = {name: output.value for name, output in outputs.items()}
+        # Programs in other languages export the component's summary as a single output.
+        summary = values.get("rucket")
+        return values | summary if isinstance(summary, dict) and "regions" in summary else values
 
     def resources(self) -> list[dict[str, Any]]:
         """Return the resources recorded in the state, with secrets decrypted."""

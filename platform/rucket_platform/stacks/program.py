@@ -52,7 +52,7 @@ def deploy_stack_file() -> None:
     except TopologyError as error:
         pulumi.log.error(f"Pulumi.{pulumi.get_stack()}.yaml: {error}")
         sys.exit(1)
-    _export(_declare(topology, {}, (), None), topology)
+    _export(_declare(topology, {}, (), None))
 
 
 def deploy(
@@ -81,7 +81,7 @@ def deploy(
     except TopologyError as error:
         raise pulumi.RunError(f"invalid Rucket stack: {error}") from None
     if export:
-        _export(deployment, topology)
+        _export(deployment)
     return deployment
 
 
@@ -105,12 +105,6 @@ def _declare(
     )
 
 
-def _export(deployment: Deployment, topology: Topology) -> None:
-    pulumi.export("regions", deployment.regions)
-    if topology.replicate:
-        pulumi.export("replicates", value=True)
-    if deployment.monitoring is not None:
-        pulumi.export("monitoring", deployment.monitoring)
-    if deployment.endpoint is not None:
-        pulumi.export("endpoint", deployment.endpoint)
-        pulumi.export("preferred_region", topology.regions[0].name)
+def _export(deployment: Deployment) -> None:
+    for name, value in deployment.stack_outputs.items():
+        pulumi.export(name, value)

@@ -39,3 +39,24 @@ jobs:
       command: ${{ matrix.command }}
       minutes: ${{ matrix.minutes }}
       report: ${{ matrix.report }}
+
+  action:
+    name: GitHub action
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - id: rucket
+        uses: ./.github/actions/rucket
+      - id: verify
+        uses: ./.github/actions/rucket
+        with:
+          command: verify
+          endpoint: ${{ steps.rucket.outputs.endpoint }}
+      - uses: actions/upload-artifact@v6
+        if: ${{ !cancelled() && steps.verify.outputs.report }}
+        with:
+          name: verify
+          path: ${{ steps.verify.outputs.report }}

@@ -30,6 +30,10 @@ LIST_TARGETS := awk 'BEGIN {FS = ":.*\#\# "} /^\#\#@/ {printf "\n%s\n", substr($
 up: .venv/installed ## Deploy a stack with `pulumi up` and print its endpoints (the default, STACK=local, runs on this machine)
 	@$(RUCKETCTL) up --stack $(STACK)
 
+.PHONY: verify
+verify: .venv/installed ## Check the deployed stack within three minutes
+	@$(RUCKETCTL) verify --stack $(STACK) $(ARGS)
+
 .PHONY: status
 status: .venv/installed ## Show the regions and the state of their nodes
 	@$(RUCKETCTL) status --stack $(STACK)

@@ -129,6 +129,7 @@ nav:
           - entities.md
           - decisions/README.md
       - Testing:
+          - guides/verify.md
           - kits.md
           - cluster-simulator.md
           - product-simulator.md

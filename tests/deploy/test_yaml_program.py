@@ -10,7 +10,7 @@ from rich.console import Console
 from rucket_platform.tools.install import ensure_tools, ensure_yaml_host
 from rucket_platform.tools.progress import Progress
 from tests.deploy.project import REPOSITORY, STACK, region
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 # The first run builds the language host.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]

@@ -222,6 +222,10 @@ class AdminClient:
             started_at=str(body["started_at"]),
         )
 
+    def document(self, path: str) -> dict[str, Any]:
+        """Return the whole response to a GET request for a path such as `/_cluster/nodes`."""
+        return self._request("GET", path, base="")
+
     def members(self) -> tuple[MemberRecord, ...]:
         """Return the nodes of the cluster. A standalone server refuses this request."""
         body = self._request("GET", "/_cluster/status", base="")

@@ -33,6 +33,7 @@ _HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos
 _COMMANDS = {
     "init": "create a Pulumi project from a template",
     **_STACK_COMMANDS,
+    "verify": "check a stack or an endpoint within three minutes",
     "image": "build the container image",
     "tools": "find or install Pulumi, and print its path",
     "path": "print the path of a packaged file, such as the Helm chart",
@@ -63,7 +64,7 @@ def main(arguments: list[str] | None = None) -> int:
     name, rest = _parser().parse_args(words[:1] or ["--help"]).command, words[1:]
     if name == "path":
         return _print_path(rest)
-    extra, needed = ("kits", "locust") if name == "load" else ("platform", "pulumi")
+    extra, needed = ("kits", "locust") if name in {"load", "verify"} else ("platform", "pulumi")
     if name == "proxy":
         extra, needed = "pytest", "aiohttp"
     if find_spec(needed) is None:

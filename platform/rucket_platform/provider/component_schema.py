@@ -26,7 +26,6 @@ _OUTPUT_TYPES: dict[str, dict[str, Any]] = {
     "DeployedKey": _KEY,
     "DeployedUser": {
         "canonical_id": _TEXT,
-        "arn": _TEXT,
         "access_keys": {"type": "array", "items": {"$ref": f"#/types/{_MODULE}DeployedKey"}},
     },
     "DeployedRegion": {
@@ -61,11 +60,20 @@ COMPONENT: dict[str, Any] = {
             **_map_of("DeployedRegion"),
             "description": "The endpoints and credentials of each region.",
         },
+        "endpoints": {
+            "type": "object",
+            "additionalProperties": _TEXTS,
+            "description": "The URLs of each region's nodes. Unlike `regions`, this is not secret.",
+        },
         "endpoint": {**_TEXT, "description": "The URL of the load balancer, if there is one."},
-        "monitoring": {**_MAP, "description": "The URLs of Prometheus and Grafana."},
+        "monitoring": {
+            "type": "object",
+            "additionalProperties": _TEXT,
+            "description": "The URLs of Prometheus and Grafana.",
+        },
         "summary": {**_MAP, "description": "Export this as `rucket`, so that rucketctl works."},
     },
-    "required": ["regions", "summary"],
+    "required": ["regions", "endpoints", "summary"],
 }
 
 

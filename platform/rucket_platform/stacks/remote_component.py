@@ -116,8 +116,14 @@ class _Component(Provider):
             opts=options,
         )
         summary = deployment.stack_outputs
-        outputs = {key: summary[key] for key in COMPONENT["properties"] if key in summary}
-        return ConstructResult(deployment.urn, {**outputs, "summary": summary})
+        outputs: dict[str, Any] = {key: summary[key] for key in ("endpoint", "monitoring") if key in summary}
+        outputs |= {
+            # Pulumi YAML drops a secret that is nested in an object, so the whole object is secret.
+            "regions": pulumi.Output.secret(deployment.regions),
+            "summary": pulumi.Output.secret(summary),
+            "endpoints": {key: region["endpoints"] for key, region in deployment.regions.items()},
+        }
+        return ConstructResult(deployment.urn, outputs)
 
 
 def _as_input(value: str | None) -> Any:

@@ -121,7 +121,7 @@ def certificates_due(resources: Iterable[Mapping[str, Any]]) -> bool:
         needs_renewal(entry["certificate"])
         for resource in resources
         if resource["type"] == CertificatesKind.token and resource["outputs"].get("authority_key")
-        for entry in _plaintext(resource["outputs"]["issued"]).values()
+        for entry in plaintext(resource["outputs"]["issued"]).values()
     )
 
 
@@ -206,7 +206,7 @@ def _roles(members: Iterable[tuple[Mapping[str, Any], NodeView]]) -> dict[str, s
             node.endpoint,
             str(outputs["s3_region"]),
             str(outputs["access_key_id"]),
-            _plaintext(outputs["secret_access_key"]),
+            plaintext(outputs["secret_access_key"]),
             authority=outputs.get("authority"),
         )
         try:
@@ -223,7 +223,7 @@ def _role(member: MemberRecord) -> str:
     return f"{member.role}, {member.behind_entries} behind"
 
 
-def _plaintext(value: Any) -> Any:
+def plaintext(value: Any) -> Any:
     """Unwrap a value from an exported state, in which secrets are wrapped and JSON-encoded."""
     is_secret = isinstance(value, dict) and "plaintext" in value
     return json.loads(value["plaintext"]) if is_secret else value

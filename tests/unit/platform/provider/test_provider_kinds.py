@@ -390,7 +390,7 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
         "Node",
         "Replication",
     )
-    here += ("ChangeCheck", "RemovalGuard", "Identity", "KeyBackup", "UserKeys")
+    here += ("Deployment", "ChangeCheck", "RemovalGuard", "Identity", "KeyBackup", "UserKeys")
     here += ("IamGroup", "IamPolicy", "IamRole", "OidcProvider")
     on_hosts = ("HostCheck", "HostNode", "HostSecrets")
     names = sorted(("AccessKey", "Bucket", "HelmRelease", "IamUser", "User", *here, *on_hosts))

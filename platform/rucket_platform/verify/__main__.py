@@ -1,0 +1,153 @@
+"""Check a stack or any S3 endpoint within three minutes. This is safe to run in production."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from rich.console import Console
+
+from rucket_platform.command_line import ExitCode, positive_int, run_command
+from rucket_platform.errors import TargetError
+from rucket_platform.invocation import harness_command
+from rucket_platform.reports.folder import check_folder, write_folder
+from rucket_platform.targets.aws_configuration import AwsConfiguration
+from rucket_platform.targets.selection import endpoint_target
+from rucket_platform.tools.progress import Progress
+from rucket_platform.verify.kit_checks import Suite, cached_suite
+from rucket_platform.verify.plan import READING_SHARE, Options, Verification
+from rucket_platform.verify.report import Run, report_files, summary_lines
+from rucket_platform.verify.results import exit_code
+from rucket_platform.verify.runner import in_background
+from rucket_platform.verify.subject import Region, Subject, read_stack
+
+_TIMEOUT_S_MAX = 24 * 60 * 60
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """Return 0 if the deployment passed, 1 if a check failed, or 2 if a check could not run."""
+    return run_command(_parser(), arguments)
+
+
+def _verify(given: argparse.Namespace) -> int:
+    started_s, started = time.monotonic(), datetime.now(UTC)
+    _check_options(given)
+    check_folder(given.report)
+    progress = Progress(Console(stderr=True))
+    options = Options(given.timeout_s, given.load_s, given.certificate_days)
+    reading_s = READING_SHARE * options.timeout_s
+    try:
+        subject = in_background(lambda: _subject(given, progress)).result(reading_s)
+    except TimeoutError:
+        source = "the stack's state" if given.endpoint is None else "the credentials"
+        raise TargetError(
+            f"reading {source} took over {reading_s:.0f} s. Check the source, or raise --timeout-s."
+        ) from None
+    if given.full:
+        options = replace(options, suite=Suite(given.suite or cached_suite(), given.every or 1))
+        if not given.yes:
+            _confirm(subject)
+        started_s = time.monotonic()
+    verification = Verification(subject, options, progress)
+    results = verification.run(started_s)
+    run = Run(subject, started, time.monotonic() - started_s, results)
+    # Print the result first, in case writing the report fails.
+    print(*summary_lines(run), sep="\n", flush=True)  # noqa: T201 -- a command's output
+    write_folder(given.report, report_files(run))
+    progress.log(f"report: {given.report / 'index.html'}")
+    return ExitCode.INTERRUPTED if verification.is_interrupted else exit_code(results)
+
+
+def _check_options(given: argparse.Namespace) -> None:
+    if "" in (given.stack, given.endpoint):
+        raise TargetError("the value of --stack or --endpoint is empty")
+    if not given.full and (given.suite or given.every):
+        raise TargetError("--suite and --every need --full")
+    if given.endpoint is None and given.s3_region:
+        raise TargetError("--s3-region needs --endpoint, because a stack declares its regions")
+    if not 6 * given.load_s <= given.timeout_s <= _TIMEOUT_S_MAX:
+        raise TargetError(
+            f"--timeout-s must be between {6 * given.load_s} (six times --load-s) "
+            f"and {_TIMEOUT_S_MAX}"
+        )
+
+
+def _subject(given: argparse.Namespace, progress: Progress) -> Subject:
+    def choose_authority(declared: str | None) -> str | None:
+        if declared and not given.ca_bundle:
+            return declared
+        return AwsConfiguration(given.aws_profile).authority(given.ca_bundle)
+
+    if given.endpoint is None:
+        return read_stack(given.stack, progress, choose_authority)
+    target = endpoint_target(
+        given.endpoint, given.s3_region, None, profile=given.aws_profile, ca_bundle=given.ca_bundle
+    )
+    return Subject(target.name, (Region("", target),))
+
+
+def _confirm(subject: Subject) -> None:
+    effect = (
+        f"--full creates temporary accounts on {subject.name} and runs s3-tests in them for about "
+        "ten minutes. Some of its test buckets are briefly public."
+    )
+    if not sys.stdin.isatty():
+        raise TargetError(f"{effect} Pass --yes to confirm.")
+    print(effect, "Continue? [y/N] ", end="", file=sys.stderr, flush=True)  # noqa: T201 -- a prompt
+    if sys.stdin.readline().strip().lower() not in {"y", "yes"}:
+        raise TargetError("the run was not confirmed, so nothing was checked")
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog=harness_command("verify", "rucket_platform.verify"),
+        description=__doc__,
+        epilog="The exit code is 0 on success, 1 if a check failed, and 2 if one could not run.",
+    )
+    parser.set_defaults(run=_verify)
+    target = parser.add_mutually_exclusive_group()
+    target.add_argument(
+        "--stack", metavar="NAME|FILE", help="a deployed stack (default: the same as for `up`)"
+    )
+    target.add_argument(
+        "--endpoint", metavar="URL", help="any S3 server, with the AWS CLI's credentials"
+    )
+    parser.add_argument("--aws-profile", metavar="NAME", help="profile of the AWS CLI to use")
+    parser.add_argument("--s3-region", metavar="NAME", help="region for signing requests")
+    parser.add_argument("--ca-bundle", metavar="FILE", type=Path, help="CA certificates to trust")
+    parser.add_argument(
+        "--report",
+        metavar="DIR",
+        type=Path,
+        default=Path("dist/verify"),
+        help="folder for the HTML, JSON and JUnit reports (default: %(default)s)",
+    )
+    defaults = Options()
+    for flag, default, meaning in (
+        ("--timeout-s", defaults.timeout_s, "time limit, with cleanup but without s3-tests"),
+        ("--load-s", defaults.load_s, "duration of the load"),
+        ("--certificate-days", defaults.certificate_days, "fail if a certificate expires sooner"),
+    ):
+        parser.add_argument(
+            flag,
+            metavar="N",
+            type=positive_int,
+            default=default,
+            help=f"{meaning} (default: {default})",
+        )
+    full = parser.add_argument_group("s3-tests")
+    full.add_argument("--full", action="store_true", help="also run s3-tests in temporary accounts")
+    full.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    full.add_argument(
+        "--suite", metavar="PATH|GIT_URL", help="ceph/s3-tests (default: the cached checkout)"
+    )
+    full.add_argument("--every", metavar="N", type=positive_int, help="run only every Nth test")
+    return parser
+
+
+if __name__ == "__main__":
+    sys.exit(main())

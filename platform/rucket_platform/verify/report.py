@@ -1,0 +1,159 @@
+"""Presents a run on the terminal, and as HTML, JSON and JUnit files."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from importlib.resources import files
+from typing import TYPE_CHECKING
+
+from jinja2 import Environment, StrictUndefined
+from markupsafe import Markup
+
+from rucket_platform.command_line import ExitCode
+from rucket_platform.reports.content import Case, Outcome
+from rucket_platform.reports.junit import junit_xml
+from rucket_platform.reports.page import format_cell, is_numeric
+from rucket_platform.verify.results import Area, Result, Status, exit_code, tally
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from rucket_platform.verify.subject import Subject
+
+_VERDICTS = {ExitCode.PASSED: "Passed", ExitCode.FAILED: "Failed", ExitCode.UNJUDGED: "Incomplete"}
+_OUTCOMES = {
+    Status.FAILED: Outcome.FAILED,
+    Status.UNCHECKED: Outcome.ERROR,
+    Status.PASSED: Outcome.PASSED,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A finished verification."""
+
+    subject: Subject
+    started: datetime
+    duration_s: float
+    results: Sequence[Result]
+
+    @property
+    def verdict(self) -> str:
+        """The result in one word."""
+        return _VERDICTS[exit_code(self.results)]
+
+    @property
+    def product(self) -> str:
+        """The products and versions of all regions."""
+        products = dict.fromkeys(region.target.product for region in self.subject.regions)
+        return ", ".join(filter(None, products)) or "unknown product"
+
+    @property
+    def areas(self) -> dict[Area, list[Result]]:
+        """The results of each area that has checks."""
+        found = {area: [one for one in self.results if one.area is area] for area in Area}
+        return {area: results for area, results in found.items() if results}
+
+    @property
+    def findings(self) -> list[tuple[Result, str]]:
+        """The results that need attention, with titles. Checks with one cause share an entry."""
+        causes: dict[tuple[Status, str], list[Result]] = {}
+        for result in sorted(self.results, key=_urgency):
+            if result.status.needs_attention:
+                causes.setdefault((result.status, result.evidence.text), []).append(result)
+        return [
+            (
+                same[0],
+                ", ".join(one.title for one in same) if len(same) <= 4 else f"{len(same)} checks",
+            )
+            for same in causes.values()
+        ]
+
+
+def summary_lines(run: Run) -> list[str]:
+    """Return a line for each area and each finding, followed by the verdict."""
+    lines = [f"{area:<20}{tally(results)}" for area, results in run.areas.items()]
+    if run.findings:
+        lines += [
+            "",
+            *(f"{one.status}: {title}: {one.evidence.text}" for one, title in run.findings),
+        ]
+    lines += ["", f"{run.verdict}: {tally(run.results)} in {run.duration_s:.0f} s"]
+    # A store's error messages must not send control sequences to the terminal.
+    return ["".join(each if each.isprintable() else " " for each in line) for line in lines]
+
+
+def report_files(run: Run) -> dict[str, str | bytes]:
+    """Return the contents of the report folder."""
+    cases = (
+        Case(
+            one.area,
+            one.title,
+            _OUTCOMES.get(one.status, Outcome.SKIPPED),
+            one.duration_s,
+            f"{one.status}: {one.evidence.text}",
+        )
+        for one in run.results
+    )
+    document = {
+        "format": 1,
+        "target": run.subject.name,
+        "product": run.product,
+        "started": run.started.isoformat(timespec="seconds"),
+        "duration_s": round(run.duration_s, 1),
+        "exit_code": exit_code(run.results),
+        "checks": [
+            {
+                "area": one.area,
+                "region": one.region,
+                "name": one.name,
+                "status": one.status,
+                "evidence": one.evidence.text,
+                "duration_s": round(one.duration_s, 3),
+            }
+            for one in run.results
+        ],
+    }
+    return {
+        **{name: page for one in run.results for name, page in one.evidence.files.items()},
+        "index.html": _page(run),
+        "junit.xml": junit_xml(cases),
+        "results.json": json.dumps(document, indent=1),
+    }
+
+
+def _urgency(result: Result) -> int:
+    return list(Status).index(result.status)
+
+
+def _overview(results: Sequence[Result]) -> tuple[Status, str]:
+    """Summarize results as their most urgent outcome and a few words."""
+    briefs = dict.fromkeys(one.evidence.brief for one in results if one.evidence.brief)
+    is_uniform = len({one.status for one in results}) == 1
+    text = ", ".join(briefs) if briefs and is_uniform else tally(results)
+    return min(results, key=_urgency).status, text
+
+
+def _with_code(text: str) -> Markup:
+    """Escape text, and show the commands between backticks as code."""
+    return Markup("").join(
+        Markup("<code>{}</code>").format(part) if number % 2 else part
+        for number, part in enumerate(text.split("`"))
+    )
+
+
+def _page(run: Run) -> str:
+    environment = Environment(
+        autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
+    )
+    environment.filters.update(
+        cell=format_cell, is_numeric=is_numeric, overview=_overview, tally=tally, code=_with_code
+    )
+    package = files("rucket_platform")
+    shared, style, template = (
+        package.joinpath(name).read_text(encoding="utf-8")
+        for name in ("reports/page.css", "verify/page.css", "verify/page.html.j2")
+    )
+    return environment.from_string(template).render(run=run, style=Markup(shared + style))

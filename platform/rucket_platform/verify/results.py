@@ -1,0 +1,116 @@
+"""The outcomes of checks, and the verdict that follows from them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from rucket_platform.command_line import ExitCode
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from rucket_platform.reports.content import Table
+
+
+class Area(StrEnum):
+    """A group of checks, in the order of the report."""
+
+    NODES = "Nodes"
+    ACCESS = "Access"
+    CERTIFICATES = "Certificates"
+    REDUNDANCY = "Redundancy"
+    REPLICATION = "Replication"
+    BEHAVIOR = "S3 behavior"
+    CONDITIONS = "Conditional writes"
+    LOAD = "Verified load"
+    CONFORMANCE = "s3-tests"
+    CLEANUP = "Cleanup"
+
+
+class Status(StrEnum):
+    """The outcome of a check, from the most to the least urgent."""
+
+    FAILED = "failed"
+    UNCHECKED = "not checked"
+    WARNING = "warning"
+    NOT_SUPPORTED = "not supported"
+    PASSED = "passed"
+    NOT_APPLICABLE = "not applicable"
+
+    @property
+    def needs_attention(self) -> bool:
+        """Whether the summary lists checks with this outcome."""
+        return self not in {Status.PASSED, Status.NOT_APPLICABLE}
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What a check observed.
+
+    Attributes:
+        brief: A few words for the report's overview.
+        files: Additional files for the report folder, by name.
+    """
+
+    text: str
+    status: Status = Status.PASSED
+    brief: str = ""
+    table: Table | None = None
+    files: Mapping[str, bytes] = field(default_factory=dict)
+
+
+class CheckEnded(Exception):
+    """Ends a check that has not passed."""
+
+    def __init__(self, text: str, status: Status = Status.FAILED) -> None:
+        super().__init__(text)
+        self.evidence = Evidence(text, status)
+
+
+def require(condition: object, problem: str) -> None:
+    """Fail the running check unless the condition holds."""
+    if not condition:
+        raise CheckEnded(problem)
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A finished check. `region` is empty for a check of the whole deployment."""
+
+    area: Area
+    region: str
+    name: str
+    evidence: Evidence
+    duration_s: float = 0.0
+
+    @property
+    def status(self) -> Status:
+        """The check's outcome."""
+        return self.evidence.status
+
+    @property
+    def title(self) -> str:
+        """The check's name, with its region."""
+        return f"{self.name} ({self.region})" if self.region else self.name
+
+
+def exit_code(results: Iterable[Result]) -> ExitCode:
+    """Return the verdict. A failure takes precedence over a check that could not run."""
+    found = {result.status for result in results}
+    if Status.FAILED in found:
+        return ExitCode.FAILED
+    is_complete = Status.PASSED in found and Status.UNCHECKED not in found
+    return ExitCode.PASSED if is_complete else ExitCode.UNJUDGED
+
+
+def tally(results: Iterable[Result]) -> str:
+    """Count the outcomes, as in `1 failed, 20 passed`."""
+    counts = Counter(result.status for result in results)
+    return ", ".join(
+        f"{counts[status]} {'with a warning' if status is Status.WARNING else status}"
+        for status in Status
+        if counts[status]
+    )

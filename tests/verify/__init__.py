@@ -1,0 +1,1 @@
+"""`rucketctl verify` and the GitHub action, against real servers."""

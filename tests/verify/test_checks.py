@@ -1,0 +1,159 @@
+"""The S3 checks and their cleanup. Hooks in the client make a real server appear to misbehave."""
+
+import json
+import threading
+from contextlib import closing
+
+import pytest
+from botocore.exceptions import ClientError, ConnectionClosedError
+
+from rucket_platform.clients.iam import IamClient
+from rucket_platform.clients.s3 import Buckets, s3_client
+from rucket_platform.verify.results import CheckEnded, Status
+from rucket_platform.verify.runner import Runner
+from rucket_platform.verify.s3_checks import S3Checks
+from rucket_platform.verify.scratch import Scratch
+from rucket_platform.verify.subject import Region, Subject
+
+
+@pytest.fixture
+def region(target):
+    return Region("", target, responding=[target.endpoint])
+
+
+@pytest.fixture
+def scratch(region):
+    scratch = Scratch(Subject("test", (region,)), threading.Event())
+    yield scratch
+    scratch.remove_all(60)
+
+
+@pytest.fixture
+def hook(scratch, region):
+    return scratch.client(region.connection()).meta.events.register
+
+
+@pytest.fixture
+def buckets(target):
+    with Buckets(target.connection()) as buckets:
+        yield buckets
+
+
+@pytest.fixture
+def run(region, scratch, progress):
+    def run(name=None):
+        runner, checks = Runner(), S3Checks(region, scratch, progress).checks()
+        runner.run([[check for check in checks if name in {None, check.name}]], None)
+        return [result.evidence for result in runner.results]
+
+    return run
+
+
+def test_rucket_passes_and_only_the_runs_own_buckets_are_deleted(run, scratch, buckets):
+    buckets.create(f"{scratch.prefix}99")
+    before = buckets.names()
+
+    assert [evidence for evidence in run() if evidence.status is not Status.PASSED] == []
+    assert scratch.remove_all(60).status is Status.PASSED
+    assert buckets.names() == before
+
+
+@pytest.mark.parametrize(
+    ("check", "parameter", "problem"),
+    [
+        ("Write and read", "Body", "differs from its last acknowledged write"),
+        ("Write and read", "Metadata", "lost its metadata"),
+        ("Listing", "MaxKeys", "ignored MaxKeys"),
+        ("Listing", "ContinuationToken", "A paginated listing returned"),
+        ("Upload checksums", "ContentMD5", "was accepted"),
+        ("Conditional reads", "IfMatch", "ignored If-Match"),
+        ("Concurrent creates", "IfNoneMatch", "6 of 6"),
+        ("Concurrent updates", "IfMatch", "6 of 6"),
+    ],
+)
+def test_a_store_that_ignores_a_parameter_fails(run, hook, check, parameter, problem):
+    def ignore(params, **_):
+        params.pop(parameter, None)
+
+    hook("provide-client-params.s3", ignore)
+
+    (evidence,) = run(check)
+    assert evidence.status is Status.FAILED
+    assert problem in evidence.text
+
+
+@pytest.mark.parametrize(
+    ("check", "code", "status", "expected"),
+    [
+        ("Concurrent creates", "NotImplemented", 501, Status.NOT_SUPPORTED),
+        ("Write and read", "NotImplemented", 501, Status.FAILED),
+        ("Copy", "AccessDenied", 403, Status.UNCHECKED),
+        ("Copy", "InternalError", 500, Status.FAILED),
+    ],
+)
+def test_a_refusal_is_classified_by_its_cause(run, hook, check, code, status, expected):
+    def refuse(**_):
+        response = {"Error": {"Code": code}, "ResponseMetadata": {"HTTPStatusCode": status}}
+        raise ClientError(response, "PutObject")
+
+    hook("before-call.s3.PutObject", refuse)
+
+    assert [evidence.status for evidence in run(check)] == [expected]
+
+
+def test_a_bucket_is_deleted_even_if_its_creation_lost_the_response(run, hook, scratch, buckets):
+    def lose(**_):
+        raise ConnectionClosedError(endpoint_url="")
+
+    hook("after-call.s3.CreateBucket", lose)
+    run("Copy")
+    assert buckets.exists(f"{scratch.prefix}1")
+
+    scratch.remove_all(60)
+
+    assert not buckets.exists(f"{scratch.prefix}1")
+
+
+def test_a_bucket_that_cannot_be_deleted_is_named(region, scratch):
+    name, url = scratch.bucket(region), region.responding.pop()
+
+    evidence = scratch.remove_all(60)
+
+    region.responding.append(url)
+    assert evidence.status is Status.UNCHECKED
+    assert name in evidence.text
+    with pytest.raises(CheckEnded, match="has ended"):
+        scratch.bucket(region)
+
+
+def test_a_temporary_account_is_isolated_and_removed_with_its_buckets(region, scratch, buckets):
+    buckets.create("rkt-precious")
+    with IamClient(region.connection()) as iam:
+        principal = {"AWS": f"arn:aws:iam::{iam.account_id}:root"}
+        statement = {"Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRole"}
+        trust = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+        iam.call("create_role", RoleName="precious", AssumeRolePolicyDocument=trust)
+    before = buckets.names()
+
+    account = scratch.account(region, "main")
+    with closing(s3_client(region.target.connection(account))) as client:
+        with pytest.raises(ClientError, match="AccessDenied"):
+            client.delete_bucket(Bucket="rkt-precious")
+        client.create_bucket(Bucket="held", ObjectLockEnabledForBucket=True)
+        client.put_object(Bucket="held", Key="a", Body=b"1", ObjectLockLegalHoldStatus="ON")
+
+    assert scratch.remove_all(60).status is Status.PASSED
+    assert region.admin().find_user(f"{scratch.prefix}1") is None
+    assert not buckets.exists("held")
+    assert buckets.names() == before
+
+
+def test_an_account_that_lists_existing_buckets_is_not_used(region, scratch, buckets, monkeypatch):
+    buckets.create("visible")
+    monkeypatch.setattr(Buckets, "names", lambda _: ["visible"])
+
+    with pytest.raises(CheckEnded, match="s3-tests was not started"):
+        scratch.account(region, "main")
+
+    assert scratch.remove_all(60).status is Status.PASSED
+    assert buckets.exists("visible")

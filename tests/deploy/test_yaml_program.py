@@ -50,7 +50,7 @@ def test_a_yaml_program_deploys_with_the_safety_checks_of_a_python_program(proje
     eu["s3_region"] = "elsewhere"
     refusal = run(project, program, "up", "--yes", "--skip-preview", expect=1)
     assert "s3_region" in refusal
-    assert "Traceback" not in refusal
+    assert "Traceback" not in refusal, refusal
     emptied = program | {"resources": {}, "outputs": {}}
     assert "no longer declares" in run(project, emptied, "up", "--yes", "--skip-preview", expect=1)
     assert s3.get_object(Bucket="photos", Key="a")["Body"].read() == b"1"
@@ -67,7 +67,7 @@ def test_an_invalid_topology_is_refused_with_the_field(project, program):
     refusal = run(project, program, "preview", expect=1)
 
     assert "regions[0].nodes[0].port" in refusal
-    assert "Traceback" not in refusal
+    assert "Traceback" not in refusal, refusal
     assert ".py" not in refusal
 
 

@@ -6,6 +6,8 @@ the same URNs in every language, and renaming the component changes nothing.
 
 from __future__ import annotations
 
+import os
+import signal
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
@@ -40,10 +42,15 @@ async def construct(request: Any, context: Any, engine_address: str) -> Any:
     check_inputs(inputs)
     urns = {urn for entry in request.inputDependencies.values() for urn in entry.urns}
     component = _Component(inputs, sorted(urns))
+    # After a refused change, the engine never responds to the pending registrations. A normal exit
+    # would wait for their threads, and the engine would report that delay as a crash.
+    previous_handler = signal.signal(signal.SIGINT, lambda *_: os._exit(0))
     try:
-        return await ProviderServicer(component, [], engine_address).Construct(request, context)
+        response = await ProviderServicer(component, [], engine_address).Construct(request, context)
     except pulumi.RunError as error:
         raise ResourceRefused(str(error)) from None
+    signal.signal(signal.SIGINT, previous_handler)
+    return response
 
 
 def check_inputs(inputs: Properties) -> None:
@@ -116,7 +123,9 @@ class _Component(Provider):
             opts=options,
         )
         summary = deployment.stack_outputs
-        outputs: dict[str, Any] = {key: summary[key] for key in ("endpoint", "monitoring") if key in summary}
+        outputs: dict[str, Any] = {
+            key: summary[key] for key in ("endpoint", "monitoring") if key in summary
+        }
         outputs |= {
             # Pulumi YAML drops a secret that is nested in an object, so the whole object is secret.
             "regions": pulumi.Output.secret(deployment.regions),

@@ -45,6 +45,11 @@ _FIGURES = {
 }
 _ROLES = ("main", "alt", "tenant", "iam", "iam-root", "iam-alt-root")
 _WORKER_COUNT = 2
+# These tests create a bucket twice, which Amazon S3 allows only in us-east-1.
+_US_EAST_TESTS = frozenset(
+    f"s3tests/functional/test_s3.py::test_bucket_{name}"
+    for name in ("create_exists", "recreate_not_overriding")
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +128,10 @@ def check_conformance(
         users.flush()
         results, page = _run([*arguments, f"--users={users.name}"], region, {}, stopping)
     groups = tomllib.loads(expectations.read_text(encoding="utf-8"))["known"]
-    evidence = judge_tests(results["results"], {test for one in groups for test in one["tests"]})
+    known_failures = {test for group in groups for test in group["tests"]}
+    if region.target.s3_region != "us-east-1":
+        known_failures |= _US_EAST_TESTS
+    evidence = judge_tests(results["results"], known_failures)
     return replace(evidence, files={f"s3-tests-{region.name or 'report'}.html": page})
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.ports.asgi import Application
     from rucket.ports.clock import Clock
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.store.index.row_versions import RowVersions
 
 _NICENESS: Final = 5
@@ -53,7 +53,7 @@ async def main(
     await gateway.main(settings, row_versions, stop, notify_ready, partial(_build, settings))
 
 
-def _build(settings: Settings, context: ServiceContext, api: Application) -> Application:
+def _build(settings: Settings, context: GatewayContext, api: Application) -> Application:
     root = next(user for user in context.settings.users if user.is_root)
 
     def operator_account_id() -> str:

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.ports.asgi import Application
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.store.index.row_versions import RowVersions
 
 _FINAL_FLUSH_TIMEOUT_S = 1.0
@@ -53,7 +53,7 @@ async def main(
     row_versions: RowVersions,
     stop: StopSignal,
     notify_ready: NotifyReady,
-    build_console: Callable[[ServiceContext, Application], Application] | None = None,
+    build_console: Callable[[GatewayContext, Application], Application] | None = None,
 ) -> None:
     """Serves S3 requests until the stop signal is set, then finishes the requests in flight.
 

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.daemon.wiring.build import GatewayParts
+    from rucket.service.context import ServiceContext
     from rucket.store.index.row_versions import RowVersions
 
 _JOB_FILE_INTERVAL_S = 1.0
@@ -102,7 +103,7 @@ async def main(
 
 
 async def _stop_for_index_repair(
-    parts: GatewayParts, repair: IndexRepair, stop: StopSignal
+    parts: GatewayParts[ServiceContext], repair: IndexRepair, stop: StopSignal
 ) -> None:
     cluster = parts.context.cluster
     view = None if parts.cluster is None or cluster is None else cluster.view
@@ -110,7 +111,9 @@ async def _stop_for_index_repair(
     stop.set()
 
 
-async def _publish_jobs(settings: Settings, parts: GatewayParts, runner: Runner) -> NoReturn:
+async def _publish_jobs(
+    settings: Settings, parts: GatewayParts[ServiceContext], runner: Runner
+) -> NoReturn:
     """Periodically publishes the job status for the gateway processes."""
     file = jobs_file(settings.storage.directory)
     while True:

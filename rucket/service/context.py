@@ -151,7 +151,7 @@ def signing_regions(settings: ServiceSettings) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ServiceContext:
-    """The ports and shared state that requests use.
+    """The ports and shared state that requests and jobs use.
 
     Attributes:
         encryption: Encrypts and decrypts the data stored in the log, the index and the devices.
@@ -159,15 +159,8 @@ class ServiceContext:
             memory.
         cluster: The connection to the other nodes. None for a standalone server.
         repair_backlog: The repair backlog of all nodes.
-        peer_regions: Clients for the other regions, by name. Set only in gateway processes.
-        open_log: Opens this node's log, which the caller must close. Set only in gateway processes.
-        devices: This node's blob devices. Set only in gateway processes.
-        jobs: The background jobs of all nodes. Set only in gateway processes.
-        monitoring: The status and history that each node records.
-        is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
-            The call is blocking.
-        has_declared_state: Returns True once the node's readiness no longer depends on the
-            declarations being applied.
+        peer_regions: Clients for the other regions, by name, to which requests can be forwarded.
+        devices: This node's blob devices.
         node_count: Returns the number of nodes in the cluster.
     """
 
@@ -186,13 +179,8 @@ class ServiceContext:
     offloading_index: OffloadingReader | None = None
     cluster: Cluster | None = None
     repair_backlog: RepairBacklog | None = None
-    open_log: Callable[[], LogReader] | None = None
     peer_regions: Mapping[str, PeerRegion] = field(default_factory=dict)
     devices: Devices | None = None
-    jobs: Jobs | None = None
-    monitoring: Monitoring | None = None
-    is_full_unlike_peers: Callable[[], bool] | None = None
-    has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)
     node_count: Callable[[], int] = field(default_factory=lambda: lambda: 1)
     new_blobs: NewBlobs = field(default_factory=NewBlobs)
     identities: AuthorizationCache = field(init=False, default_factory=AuthorizationCache)
@@ -206,3 +194,24 @@ class ServiceContext:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "blob_batcher", BlobBatcher(self.blobs, self.tasks))
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayContext(ServiceContext):
+    """The context of a gateway process, which also serves the admin and health routes.
+
+    Attributes:
+        open_log: Opens this node's log, which the caller must close.
+        jobs: The background jobs of all nodes.
+        monitoring: The status and history that each node records.
+        is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
+            The call is blocking.
+        has_declared_state: Returns True once the node's readiness no longer depends on the
+            declarations being applied.
+    """
+
+    open_log: Callable[[], LogReader] | None = None
+    jobs: Jobs | None = None
+    monitoring: Monitoring | None = None
+    is_full_unlike_peers: Callable[[], bool] | None = None
+    has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import Cluster
     from rucket.ports.devices import Devices
     from rucket.ports.tasks import Tasks
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 _TIMEOUT_S: Final = 5.0
 _MAINTENANCE_TIMEOUT_S: Final = 60.0
@@ -41,7 +41,7 @@ class _SharedCheck:
     """A health check shared by concurrent requests. Errors and timeouts count as failures."""
 
     def __init__(
-        self, context: ServiceContext, name: str, check: Callable[[], Awaitable[bool]]
+        self, context: GatewayContext, name: str, check: Callable[[], Awaitable[bool]]
     ) -> None:
         self._check = check
         self._has_passed = False
@@ -62,7 +62,7 @@ class _SharedCheck:
 class HealthChecks:
     """Reports whether this node and its cluster can serve requests."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: GatewayContext) -> None:
         self._context = context
         cluster, is_full_alone = context.cluster, context.is_full_unlike_peers
         self._quorum = (

@@ -93,7 +93,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.authorization.requester import Requester
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.s3.request_audit import RequestAudit
@@ -115,7 +115,7 @@ upload completes.
 
 
 def make_app(
-    context: ServiceContext,
+    context: GatewayContext,
     observer: RequestObserver | None = None,
     keepalive_interval_s: float = KEEPALIVE_INTERVAL_S,
     audit: RequestAudit | None = None,
@@ -132,7 +132,7 @@ def make_app(
 class _S3Application:
     def __init__(
         self,
-        context: ServiceContext,
+        context: GatewayContext,
         observer: RequestObserver,
         keepalive_interval_s: float,
         audit: RequestAudit | None,

@@ -10,7 +10,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.service.context import ServiceContext, ServiceSettings
+from rucket.service.context import GatewayContext, ServiceSettings
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.state.commands import RaiseClusterVersion
 from rucket.store.blobs.file_blobs import FileBlobs
@@ -130,7 +130,7 @@ class Node:
         self.replayed = self.store.recover()
         self._running = asyncio.ensure_future(self.store.run())
         self._reader = SqliteIndexReader(str(self.index_path))
-        self.gateway = ServiceContext(
+        self.gateway = GatewayContext(
             index=self._reader,
             commits=_StoreCommits(self.store),
             blobs=OnlyDevice(
@@ -148,7 +148,7 @@ class Node:
         self._encryption = encryption
         self.gateway = replace(self.gateway, encryption=encryption)
 
-    def gateway_much_later(self) -> ServiceContext:
+    def gateway_much_later(self) -> GatewayContext:
         """The same gateway at a time when every orphan is old enough. Files have the system's
         time, whatever the node's clock says. Raises the cluster version as a server's start does.
         """

@@ -39,7 +39,7 @@ from rucket.net.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
 from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
-from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
+from rucket.service.context import ConfiguredUser, GatewayContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.notifications.origins import AttributedCommits
@@ -540,7 +540,7 @@ class World:
 
     # --- service contexts
 
-    def _new_context(self, process: Process, devices: NodeDevices | None = None) -> ServiceContext:
+    def _new_context(self, process: Process, devices: NodeDevices | None = None) -> GatewayContext:
         context, directory = self._make_gateway(process, devices), self.directory(process)
         if self.config.storage.encryption.master_key is None:
             return context
@@ -548,14 +548,14 @@ class World:
             registered = KeyRegistry(directory.disk, directory.key_registry).key_ids()
         return with_active_key(context, registered[0] if registered and context.cluster else b"")
 
-    def _make_gateway(self, process: Process, devices: NodeDevices | None = None) -> ServiceContext:
+    def _make_gateway(self, process: Process, devices: NodeDevices | None = None) -> GatewayContext:
         tasks = SimulatedTasks(process, hanging_devices=self.hanging_devices)
         random = SimulatedRandom(self.scheduler, process.name)
         commits = self._node_commits[process] = RemoteCommits(
             self.network.attach(process), NODE_ENDPOINT, tasks, self.settings.commit_timeout_s
         )
         commits.start()
-        return ServiceContext(
+        return GatewayContext(
             index=CachingIndexReader(self.machine.index_file.open(process), self._row_stamps),
             commits=self._recording(commits, process),
             blobs=self._blobs(process, random, devices or self._devices(process)),
@@ -595,7 +595,7 @@ class World:
         return WatchedBlobs(devices.blobs, process, self.window)
 
     @contextmanager
-    def onlooker(self) -> Iterator[ServiceContext]:
+    def onlooker(self) -> Iterator[GatewayContext]:
         """A gateway in a short-lived process that no crash affects, for commands and checks."""
         process = self._new_onlooker_process()
         try:
@@ -609,7 +609,7 @@ class World:
         process.loop_paths = _LOOP_PATHS
         return process
 
-    def gateway_of_clients(self) -> ServiceContext:
+    def gateway_of_clients(self) -> GatewayContext:
         """A gateway in the clients' process: looks at the machine from outside, for checks."""
         self.prepare_disk()
         return self._new_context(self.clients)

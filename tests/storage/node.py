@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from rucket.jobs.compaction import referenced_blobs
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
-from rucket.service.context import ServiceContext, ServiceSettings
+from rucket.service.context import GatewayContext, ServiceSettings
 from rucket.state.rows import CONTENT, find_bucket, find_object_with_content, part_row_key
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
@@ -81,7 +81,7 @@ def _same_log(log: Log) -> Log:
     return log
 
 
-def _same_gateway(gateway: ServiceContext) -> ServiceContext:
+def _same_gateway(gateway: GatewayContext) -> GatewayContext:
     return gateway
 
 
@@ -96,7 +96,7 @@ class Wiring:
 
     disk: Callable[[Disk], Disk] = _same_disk
     log: Callable[[Log], Log] = _same_log
-    gateway: Callable[[ServiceContext], ServiceContext] = _same_gateway
+    gateway: Callable[[GatewayContext], GatewayContext] = _same_gateway
     wal: type[Wal] = Wal
     store: type[Store] = Store
     compactor: type[Compactor] = Compactor
@@ -202,7 +202,7 @@ class Node:
         )
         self.gateways = [
             wiring.gateway(
-                ServiceContext(
+                GatewayContext(
                     index=self.index,
                     commits=_Commits(self.store),
                     blobs=OnlyDevice(self._blobs(disk, clock, layout, f"blobs-{number}")),

@@ -16,7 +16,7 @@ from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.context import ConfiguredUser, HostNames, ServiceContext, ServiceSettings
+from rucket.service.context import ConfiguredUser, GatewayContext, HostNames, ServiceSettings
 from rucket.state.apply import apply_entries
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, raise_cluster_version
 from rucket.state.commands import RaiseClusterVersion, encode_command
@@ -352,7 +352,7 @@ class Node:
         self.commits = FakeCommits(self.index, self.clock)
         self.blobs = FakeBlobs()
         self.tasks = AsyncioTasks(thread_count=2)
-        self.gateway = ServiceContext(
+        self.gateway = GatewayContext(
             index=self.index,
             commits=self.commits,
             blobs=self.blobs,
@@ -362,6 +362,6 @@ class Node:
             settings=settings,
         )
 
-    def with_settings(self, settings: ServiceSettings) -> ServiceContext:
+    def with_settings(self, settings: ServiceSettings) -> GatewayContext:
         """The same node under other settings."""
         return replace(self.gateway, settings=settings)

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import ipaddress
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
@@ -65,7 +65,7 @@ from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
-from rucket.service.context import HostNames, ServiceContext, ServiceSettings
+from rucket.service.context import GatewayContext, HostNames, ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
@@ -111,6 +111,8 @@ if TYPE_CHECKING:
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.index.row_versions import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
+
+ContextT = TypeVar("ContextT", bound=ServiceContext)
 
 _NODE_THREAD_COUNT = 4
 _GATEWAY_THREAD_COUNT = 8
@@ -312,10 +314,10 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
 
 
 @dataclass(frozen=True, slots=True)
-class GatewayParts:
+class GatewayParts(Generic[ContextT]):
     """The components of a gateway or maintenance process. Both are clients of the node process."""
 
-    context: ServiceContext
+    context: ContextT
     tasks: AsyncioTasks
     commits: RemoteCommits
     index: SqliteIndexReader
@@ -323,23 +325,37 @@ class GatewayParts:
     cluster: ClusterParts | None
 
 
-def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts:
+def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts[GatewayContext]:
     """Builds a gateway process. The node must already have prepared the data directory."""
     sync = settings.storage.sync
-    return _build_client(
+    parts = _build_client(
         settings,
         row_versions,
         _GATEWAY_THREAD_COUNT,
         sync.strategy(sync.data),
         serves_requests=True,
     )
+    shared, cluster, directory = parts.context, parts.cluster, settings.storage.directory
+    members = None if cluster is None else cluster.members
+    node_name = shared.settings.node_id if cluster is None else settings.cluster.node_id
+    context = GatewayContext(
+        **{each.name: getattr(shared, each.name) for each in fields(shared) if each.init},
+        open_log=partial(LogTail, OsDisk(), directory.log),
+        jobs=ClusterJobs(node_name, jobs_file(directory), members),
+        monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
+        has_declared_state=DECLARATIONS.allows_readiness,
+        is_full_unlike_peers=None
+        if cluster is None
+        else partial(is_in_full_minority, DeviceWatch(directory.root), cluster.members),
+    )
+    return GatewayParts(context, parts.tasks, parts.commits, parts.index, parts.devices, cluster)
 
 
 def build_maintenance(
     settings: Settings,
     row_versions: RowVersions | None,
     thread_count: int = _MAINTENANCE_THREAD_COUNT,
-) -> GatewayParts:
+) -> GatewayParts[ServiceContext]:
     """Builds the maintenance process. The node must already have prepared the data directory.
 
     Maintenance always syncs its writes, so that moving data never reduces its durability. Rows are
@@ -382,7 +398,7 @@ def _build_client(
     sync: SyncStrategy,
     *,
     serves_requests: bool,
-) -> GatewayParts:
+) -> GatewayParts[ServiceContext]:
     clock, random = SystemClock(), SystemRandom()
     directory = settings.storage.directory
     is_traced = serves_requests and settings.tracing.is_enabled
@@ -475,9 +491,6 @@ def _build_client(
         local_commits = RegionCommits(local_commits, local_region, global_writes)
     elif stored_region := index.read(stored_region_name):
         local_commits = RegionCommits(local_commits, stored_region)
-    node_name = (
-        settings.cluster.node_id if settings.cluster.is_enabled else service_settings.node_id
-    )
     members = None if cluster is None else cluster.members
     context = ServiceContext(
         index=index_reader,
@@ -502,15 +515,8 @@ def _build_client(
             absent_replicas_file(directory).read,
             devices.blobs,
         ),
-        open_log=partial(LogTail, OsDisk(), directory.log),
         peer_regions=region_clients,
         devices=DeviceAdministration(directory),
-        jobs=ClusterJobs(node_name, jobs_file(directory), members),
-        monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, clock), members),
-        has_declared_state=DECLARATIONS.allows_readiness,
-        is_full_unlike_peers=None
-        if cluster is None
-        else partial(is_in_full_minority, DeviceWatch(directory.root), cluster.members),
     )
     # Until a cluster has agreed on a key, a node keeps using the key that it registered first.
     registered = [] if cluster is None else KeyRegistry(OsDisk(), directory.key_registry).key_ids()

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from rucket.model.bind_address import BindAddress
     from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 
 MAINTENANCE_S_MAX: Final = 30 * 24 * 60 * 60.0
@@ -123,7 +123,7 @@ class Rebalance(msgspec.Struct, frozen=True):
     repair: dict[str, RepairForecast] = {}
 
 
-def cluster_of(context: ServiceContext) -> tuple[Cluster, RepairBacklog]:
+def cluster_of(context: GatewayContext) -> tuple[Cluster, RepairBacklog]:
     """Returns the gateway's interfaces to the cluster and to the repair backlog.
 
     Raises:
@@ -134,7 +134,7 @@ def cluster_of(context: ServiceContext) -> tuple[Cluster, RepairBacklog]:
     return context.cluster, context.repair_backlog
 
 
-async def get_cluster_view(context: ServiceContext) -> ClusterView:
+async def get_cluster_view(context: GatewayContext) -> ClusterView:
     """Returns this node's view of the cluster, including the reason if the node cannot serve."""
     cluster, _ = cluster_of(context)
     now_ms = context.clock.wall_ms()
@@ -157,7 +157,7 @@ async def get_cluster_view(context: ServiceContext) -> ClusterView:
 
 
 async def _view_with_readiness(
-    context: ServiceContext, cluster: Cluster, known: Mapping[str, ClusterNode]
+    context: GatewayContext, cluster: Cluster, known: Mapping[str, ClusterNode]
 ) -> ClusterView:
     view = await cluster.view()
     local_node = known.get(view.node)
@@ -176,7 +176,7 @@ async def _view_with_readiness(
     return msgspec.structs.replace(view, is_ready=False, trouble=problem)
 
 
-async def list_nodes(context: ServiceContext) -> list[NodeView]:
+async def list_nodes(context: GatewayContext) -> list[NodeView]:
     """Returns all nodes that have not been removed."""
     cluster, repair_backlog = cluster_of(context)
     view = await cluster.view()
@@ -209,7 +209,7 @@ async def list_nodes(context: ServiceContext) -> list[NodeView]:
     ]
 
 
-def get_placement(context: ServiceContext) -> PlacementView:
+def get_placement(context: GatewayContext) -> PlacementView:
     """Returns the agreed placement setting and the nodes that are configured differently."""
     with context.index.snapshot() as snapshot:
         placement = agreed_placement(snapshot)
@@ -220,13 +220,13 @@ def get_placement(context: ServiceContext) -> PlacementView:
     return PlacementView(None if agreed is None else str(agreed), differing)
 
 
-def _nodes_by_name(context: ServiceContext) -> dict[str, ClusterNode]:
+def _nodes_by_name(context: GatewayContext) -> dict[str, ClusterNode]:
     with context.index.snapshot() as snapshot:
         return {node.name: node for node in cluster_nodes(snapshot)}
 
 
 async def add_node(
-    context: ServiceContext, name: str, address: str, *, may_vote: bool, is_planned: bool
+    context: GatewayContext, name: str, address: str, *, may_vote: bool, is_planned: bool
 ) -> Change:
     """Adds a node to the cluster. The node may be started before or after this call.
 
@@ -273,7 +273,7 @@ def _share_a_port(bind_address: BindAddress, node: ClusterNode) -> bool:
         return False
 
 
-def _current_nodes(context: ServiceContext) -> dict[str, ClusterNode]:
+def _current_nodes(context: GatewayContext) -> dict[str, ClusterNode]:
     return {
         name: node
         for name, node in _nodes_by_name(context).items()
@@ -282,7 +282,7 @@ def _current_nodes(context: ServiceContext) -> dict[str, ClusterNode]:
 
 
 async def remove_node(
-    context: ServiceContext, name: str, *, is_lost: bool, is_planned: bool
+    context: GatewayContext, name: str, *, is_lost: bool, is_planned: bool
 ) -> Change:
     """Removes a node from the cluster once its data has moved to other nodes.
 
@@ -326,14 +326,14 @@ async def remove_node(
     return Change(name, share, is_planned, name in reachable)
 
 
-def _departed(context: ServiceContext) -> dict[str, NodeState]:
+def _departed(context: GatewayContext) -> dict[str, NodeState]:
     """Returns the nodes that are leaving or have been removed."""
     nodes = _nodes_by_name(context).values()
     return {node.name: node.state for node in nodes if node.state is not NodeState.MEMBER}
 
 
 async def _require_safe_to_destroy(
-    context: ServiceContext, name: str, departed: Mapping[str, NodeState]
+    context: GatewayContext, name: str, departed: Mapping[str, NodeState]
 ) -> None:
     """Raises an error unless the node is safe to destroy.
 
@@ -354,7 +354,7 @@ async def _require_safe_to_destroy(
 
 
 async def _claim_removal(
-    context: ServiceContext, node: ClusterNode, departed: Collection[str]
+    context: GatewayContext, node: ClusterNode, departed: Collection[str]
 ) -> None:
     """Marks a node as leaving, and confirms that no other removal began during the safety check.
 
@@ -376,12 +376,12 @@ async def _claim_removal(
         )
 
 
-async def _set_state(context: ServiceContext, name: str, state: NodeState) -> None:
+async def _set_state(context: GatewayContext, name: str, state: NodeState) -> None:
     command = ChangeClusterNode(new_commit_id(context), name, state=state)
     committed(await context.commits.commit(command))
 
 
-async def announce_maintenance(context: ServiceContext, name: str, duration_s: float) -> int:
+async def announce_maintenance(context: GatewayContext, name: str, duration_s: float) -> int:
     """Starts maintenance on a node for `duration_s` seconds, or ends it if `duration_s` is 0.
 
     During maintenance, the node's replicas are not rebuilt elsewhere while the node is down.
@@ -410,7 +410,7 @@ async def announce_maintenance(context: ServiceContext, name: str, duration_s: f
     return until_ms
 
 
-async def get_rebalance(context: ServiceContext) -> Rebalance:
+async def get_rebalance(context: GatewayContext) -> Rebalance:
     """Returns the progress of the current rebalance."""
     _, repair_backlog = cluster_of(context)
     with context.index.snapshot() as snapshot:
@@ -424,7 +424,7 @@ async def get_rebalance(context: ServiceContext) -> Rebalance:
     )
 
 
-async def pause_rebalance(context: ServiceContext, *, is_paused: bool) -> Rebalance:
+async def pause_rebalance(context: GatewayContext, *, is_paused: bool) -> Rebalance:
     """Pauses or resumes rebalancing. Under-replicated objects are repaired either way."""
     cluster_of(context)
     command = PauseMoving(new_commit_id(context), is_paused)

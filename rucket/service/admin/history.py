@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.monitoring import Sample, TimeRange, Usage
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 DEFAULT_RANGE: Final = "24h"
 _MS_PER_S: Final = 1000
@@ -72,7 +72,7 @@ class BucketHistory(msgspec.Struct, frozen=True):
     series: dict[str, list[int | None]]
 
 
-async def get_history(context: ServiceContext, range_name: str, node: str = "") -> History:
+async def get_history(context: GatewayContext, range_name: str, node: str = "") -> History:
     """Returns the history of `node`, or the sum of all nodes if `node` is empty.
 
     Raises:
@@ -134,7 +134,7 @@ def _quantile(counts: Sequence[int], quantile: float) -> float:
 
 
 async def get_bucket_history(
-    context: ServiceContext, bucket: BucketInfo, range_name: str
+    context: GatewayContext, bucket: BucketInfo, range_name: str
 ) -> BucketHistory:
     """Returns the size of a bucket over time. The caller authorizes the request.
 

@@ -14,7 +14,7 @@ from rucket.service.commits import committed
 from rucket.state.job_controls import pause_job, read_job_controls, start_job
 
 if TYPE_CHECKING:
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 
 class JobsView(msgspec.Struct, frozen=True):
@@ -29,7 +29,7 @@ class JobsView(msgspec.Struct, frozen=True):
     paused: tuple[str, ...]
 
 
-async def list_jobs(context: ServiceContext) -> JobsView:
+async def list_jobs(context: GatewayContext) -> JobsView:
     """Returns the status of all jobs on all nodes."""
     assert context.jobs is not None, "gateway processes have access to the jobs"
     nodes = await context.tasks.run_blocking(context.jobs.status)
@@ -47,7 +47,7 @@ async def list_jobs(context: ServiceContext) -> JobsView:
     return JobsView(nodes, tuple(sorted(paused)))
 
 
-async def set_job_paused(context: ServiceContext, name: str, *, is_paused: bool) -> JobsView:
+async def set_job_paused(context: GatewayContext, name: str, *, is_paused: bool) -> JobsView:
     """Pauses or resumes a job on all nodes.
 
     Raises:
@@ -62,7 +62,7 @@ async def set_job_paused(context: ServiceContext, name: str, *, is_paused: bool)
     return await list_jobs(context)
 
 
-async def run_job(context: ServiceContext, name: str) -> None:
+async def run_job(context: GatewayContext, name: str) -> None:
     """Runs a job immediately on all nodes that are responsible for it.
 
     Raises:

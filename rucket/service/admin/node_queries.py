@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.ports.monitoring import Monitoring
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 T = TypeVar("T")
 
@@ -24,7 +24,7 @@ Client requests use the same threads, so unresponsive nodes must not occupy all 
 """
 
 
-def monitoring_of(context: ServiceContext) -> Monitoring:
+def monitoring_of(context: GatewayContext) -> Monitoring:
     """Returns the gateway's `Monitoring` interface.
 
     Raises:
@@ -36,7 +36,7 @@ def monitoring_of(context: ServiceContext) -> Monitoring:
 
 
 async def query_nodes(
-    context: ServiceContext, nodes: Sequence[str], query: Callable[[str], T]
+    context: GatewayContext, nodes: Sequence[str], query: Callable[[str], T]
 ) -> dict[str, T]:
     """Runs a blocking query for each node, and omits the nodes that do not respond in time."""
     tasks, responses = context.tasks, {}

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
     from rucket.ports.index import Snapshot
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 EXAMPLE_COUNT_MAX: Final = 10
 _BARRIER_S_MAX: Final = 10.0
@@ -65,7 +65,7 @@ class Verdict(msgspec.Struct, frozen=True):
     objects: tuple[AffectedObject, ...] = ()
 
 
-async def check_nodes(context: ServiceContext, names: Collection[str], check: Check) -> Verdict:
+async def check_nodes(context: GatewayContext, names: Collection[str], check: Check) -> Verdict:
     """Checks whether the cluster can tolerate the absence of all these nodes at once.
 
     Raises:
@@ -99,7 +99,7 @@ async def check_nodes(context: ServiceContext, names: Collection[str], check: Ch
     return Verdict(names, not reasons, reasons, found.checked_count, examples)
 
 
-async def _catch_up(context: ServiceContext) -> tuple[str, ...]:
+async def _catch_up(context: GatewayContext) -> tuple[str, ...]:
     """Waits for a read barrier. Returns the reason if that fails, and an empty tuple otherwise."""
     assert context.cluster is not None, "only the nodes of clusters are checked"
     try:
@@ -111,7 +111,7 @@ async def _catch_up(context: ServiceContext) -> tuple[str, ...]:
 
 
 async def _survey_all(
-    context: ServiceContext, names: Collection[str], check: Check
+    context: GatewayContext, names: Collection[str], check: Check
 ) -> tuple[Survey, tuple[str, ...]]:
     """Searches for a blob at risk, first in the index and then among the blobs added meanwhile.
 
@@ -131,13 +131,13 @@ async def _survey_all(
     return Survey(added.findings, scanned.checked_count + added.checked_count, None), ()
 
 
-async def _writable_nodes(context: ServiceContext) -> set[str]:
+async def _writable_nodes(context: GatewayContext) -> set[str]:
     """Queries every node, which also updates the health of a node that has only just frozen."""
     assert context.repair_backlog is not None, "only the nodes of clusters are checked"
     return await context.tasks.run_blocking(context.repair_backlog.writable_nodes)
 
 
-def _available_nodes(context: ServiceContext) -> set[str]:
+def _available_nodes(context: GatewayContext) -> set[str]:
     assert context.repair_backlog is not None, "only the nodes of clusters are checked"
     health = context.repair_backlog.health()
     return {
@@ -162,7 +162,7 @@ def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
     return blob.remaining_count < blob.required_count + spare_count
 
 
-async def has_replica_quorum(context: ServiceContext) -> bool:
+async def has_replica_quorum(context: GatewayContext) -> bool:
     """Returns whether enough nodes accept replicas for a write to succeed."""
     writable = await _writable_nodes(context)
     storage_nodes, majority = context.index.read(_replica_quorum)
@@ -181,7 +181,7 @@ def _replica_quorum(snapshot: Snapshot) -> tuple[set[str], int]:
     return storage_nodes, copy_count // 2 + 1
 
 
-def _require_known(context: ServiceContext, names: Collection[str]) -> None:
+def _require_known(context: GatewayContext, names: Collection[str]) -> None:
     with context.index.snapshot() as snapshot:
         known = {node.name for node in cluster_nodes(snapshot)}
     if unknown := [name for name in names if name not in known]:
@@ -192,7 +192,7 @@ def _require_known(context: ServiceContext, names: Collection[str]) -> None:
 
 
 async def _missing_quorum(
-    context: ServiceContext, names: Collection[str], writable: set[str]
+    context: GatewayContext, names: Collection[str], writable: set[str]
 ) -> tuple[str, ...]:
     """Checks whether Raft and replica writes would still have a quorum without the named nodes.
 

@@ -15,7 +15,7 @@ from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import LocatedBlob
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 LOCATED_MAX: Final = 100
 """The maximum number of blobs to locate. Locating a blob requires a query to every node."""
@@ -38,7 +38,7 @@ class Location(msgspec.Struct, frozen=True):
 
 
 async def locate_object(
-    context: ServiceContext, bucket_name: str, key: str, version_id: str | None
+    context: GatewayContext, bucket_name: str, key: str, version_id: str | None
 ) -> Location:
     """Locates a version of an object, or the newest version if `version_id` is None.
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import ClusterView, MemberView
     from rucket.ports.devices import DeviceView
     from rucket.ports.monitoring import Problem
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.service.geo.status import OtherRegionView
 
 _VIEW_WAIT_S_MAX: Final = 3.0
@@ -108,7 +108,7 @@ class Overview(msgspec.Struct, frozen=True):
     problems: tuple[Problem, ...]
 
 
-async def get_overview(context: ServiceContext) -> Overview:
+async def get_overview(context: GatewayContext) -> Overview:
     """Collects the status of all nodes within a bounded time."""
     monitoring = monitoring_of(context)
     with context.index.snapshot() as snapshot:
@@ -153,7 +153,7 @@ async def get_overview(context: ServiceContext) -> Overview:
     )
 
 
-async def _cluster_view(context: ServiceContext) -> ClusterView | None:
+async def _cluster_view(context: GatewayContext) -> ClusterView | None:
     if context.cluster is not None:
         with suppress(OperatingError, TimeoutError):  # The node process is restarting.
             return await context.tasks.within(_VIEW_WAIT_S_MAX, context.cluster.view())
@@ -195,7 +195,7 @@ def _state_of(
 
 
 def _node(
-    context: ServiceContext,
+    context: GatewayContext,
     record: ClusterNode,
     state: State,
     reason: str,

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Extent
     from rucket.ports.cluster import BlobRedundancy
     from rucket.ports.log import LogEntry
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 LOST_BLOBS_PER_PAGE: Final = 1000
 RECHECK_DELAYS_S: Final = (0.25, 1.0)
@@ -87,7 +87,7 @@ class LostObjects(msgspec.Struct, frozen=True):
 
 
 async def survey(
-    context: ServiceContext,
+    context: GatewayContext,
     is_finding: Callable[[BlobRedundancy], bool],
     finding_count_max: int,
     excluded: Collection[str] = (),
@@ -115,7 +115,7 @@ async def survey(
 
 
 async def survey_new_blobs(
-    context: ServiceContext,
+    context: GatewayContext,
     is_finding: Callable[[BlobRedundancy], bool],
     excluded: Collection[str],
     after: int,
@@ -157,7 +157,7 @@ def _new_extents(entry: LogEntry) -> Sequence[Extent]:
 
 
 async def _lasting_findings(
-    context: ServiceContext,
+    context: GatewayContext,
     blob_ids: Sequence[bytes],
     is_finding: Callable[[BlobRedundancy], bool],
     excluded: Collection[str],
@@ -171,7 +171,7 @@ async def _lasting_findings(
 
 
 async def _examine(
-    context: ServiceContext,
+    context: GatewayContext,
     blob_ids: Sequence[bytes],
     is_finding: Callable[[BlobRedundancy], bool],
     excluded: Collection[str],
@@ -194,7 +194,7 @@ async def _examine(
 
 
 async def affected_objects(
-    context: ServiceContext, blobs: Sequence[BlobRedundancy]
+    context: GatewayContext, blobs: Sequence[BlobRedundancy]
 ) -> list[AffectedObject]:
     """Returns the objects that reference the blobs, sorted by bucket and key.
 
@@ -228,7 +228,7 @@ async def affected_objects(
     return sorted(objects, key=msgspec.structs.astuple)
 
 
-async def find_lost_objects(context: ServiceContext, start: bytes) -> LostObjects:
+async def find_lost_objects(context: GatewayContext, start: bytes) -> LostObjects:
     """Lists the objects with too few fragments or replicas on the reachable nodes."""
     found = await survey(
         context,

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
     from rucket.ports.index import ReadSnapshot
     from rucket.ports.log import LogReader
-    from rucket.service.context import ServiceContext, ServiceSettings
+    from rucket.service.context import GatewayContext, ServiceSettings
 
 _COUNTED_MAX: Final = 10_000
 _READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -82,12 +82,12 @@ class GeoView(msgspec.Struct, frozen=True):
     regions: tuple[OtherRegionView, ...]
 
 
-async def view_regions(context: ServiceContext) -> GeoView:
+async def view_regions(context: GatewayContext) -> GeoView:
     """Returns the replication status of this region and of each other region."""
     return await context.tasks.run_blocking(_view, context)
 
 
-def _view(context: ServiceContext) -> GeoView:
+def _view(context: GatewayContext) -> GeoView:
     assert context.offloading_index is not None, (
         "every gateway process has an offloading index reader"
     )
@@ -143,7 +143,7 @@ def _describe_pending(pending: PendingBacklog) -> str:
     )
 
 
-def _describe(context: ServiceContext, index_state: _IndexState, log: LogReader) -> GeoView:
+def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader) -> GeoView:
     now_ms = context.clock.wall_ms()
     regions = []
     for name, (position, state, sync_since_hlc, pending) in index_state.streams.items():

@@ -63,7 +63,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import Message, Scope
     from rucket.ports.cluster import NodeWork
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})
@@ -127,7 +127,7 @@ class _RetryReplication(msgspec.Struct, forbid_unknown_fields=True):
 class AdminApi:
     """Routes admin requests to their handlers."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: GatewayContext) -> None:
         self._context = context
         self._application = Starlette(
             routes=[

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 
 class _Join(msgspec.Struct, forbid_unknown_fields=True):
@@ -31,7 +31,7 @@ class _Restore(msgspec.Struct, forbid_unknown_fields=True):
 class GeoAdmin:
     """The handlers for the ``/_geo`` routes."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: GatewayContext) -> None:
         self._context = context
 
     def routes(self) -> list[Route]:

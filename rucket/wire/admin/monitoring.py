@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
 
 PATHS_WITHOUT_QUORUM: Final = frozenset(
     {b"/_admin/v1/overview", b"/_admin/v1/problems", b"/_admin/v1/history"}
@@ -27,7 +27,7 @@ PATHS_WITHOUT_QUORUM: Final = frozenset(
 _CATCH_UP_S_MAX: Final = 2.0
 
 
-async def try_to_catch_up(context: ServiceContext) -> None:
+async def try_to_catch_up(context: GatewayContext) -> None:
     """Waits briefly for the cluster's latest changes, such as a new or revoked permission.
 
     Without a quorum, the request is authorized against this node's last known state.
@@ -40,7 +40,7 @@ async def try_to_catch_up(context: ServiceContext) -> None:
 class MonitoringAdmin:
     """The handlers for the monitoring routes."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: GatewayContext) -> None:
         self._context = context
 
     def routes(self) -> list[Route]:

@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.service.authorization.requester import Requester
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.minio.call import Route
     from rucket.wire.s3.exchange import Exchange
@@ -90,7 +90,7 @@ class RequestParts(NamedTuple):
 class MinioApi:
     """Serves MinIO's admin API. Each gateway process has one instance."""
 
-    def __init__(self, context: ServiceContext) -> None:
+    def __init__(self, context: GatewayContext) -> None:
         self._context = context
         self._derivations = KeyDerivationQueue(context.tasks)
 
@@ -178,7 +178,7 @@ class Signer:
     secret: str = field(repr=False)
 
 
-def authenticate(context: ServiceContext, exchange: Exchange) -> Signer:
+def authenticate(context: GatewayContext, exchange: Exchange) -> Signer:
     """Verifies a Version 4 signature.
 
     Version 2 is not accepted, because it would leave the query parameters unsigned.

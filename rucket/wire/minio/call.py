@@ -24,7 +24,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import GatewayContext
     from rucket.wire.iam.subjects import Keys, Subject
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -62,7 +62,7 @@ class AdminCall:
     def __init__(
         self,
         request: S3Request,
-        context: ServiceContext,
+        context: GatewayContext,
         body: bytes,
         audit_parameters: dict[str, str],
     ) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rucket.model.errors import NoSuchKey
 from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.ports.log import LogEntry
-from rucket.service.context import ServiceContext, ServiceSettings
+from rucket.service.context import GatewayContext, ServiceSettings
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import OpenObject, open_object
@@ -102,7 +102,7 @@ class World:
         self.blobs = FakeBlobs()
         self.commits = DirectCommits(self)
         self.random = SimulatedRandom(self.scheduler, "gateway")
-        self.gateway = ServiceContext(
+        self.gateway = GatewayContext(
             index=self.index,
             commits=self.commits,
             blobs=self.blobs,

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import secrets
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from loadtests.errors import LoadTestError, NotSupportedError
 from loadtests.workload import CONTENDED, LOCKED, VERSIONED
 from rucket_platform.clients.emptying import empty_bucket
+from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.s3 import bucket_location, s3_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError
@@ -20,6 +21,8 @@ from rucket_platform.targets.cleanup import remove_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from mypy_boto3_s3.client import S3Client
 
     from loadtests.workload import Workload
     from rucket_platform.clients.connection import Connection
@@ -104,4 +107,19 @@ def _remove_prefix(connection: Connection, bucket: str, prefix: str, progress: P
         try:
             empty_bucket(client, bucket, prefix)
         except (BotoCoreError, ClientError, PlatformError) as error:
-            progress.log(f"test data may have been left behind in s3://{bucket}/{prefix}: {error}")
+            remainder = "test data"
+            # A restricted key may delete objects, but not list or delete versions and uploads.
+            with suppress(BotoCoreError, ClientError):
+                if _delete_current_objects(client, bucket, prefix):
+                    remainder = "old versions or unfinished uploads"
+            progress.log(f"{remainder} may remain in s3://{bucket}/{prefix}: {error}")
+
+
+def _delete_current_objects(client: S3Client, bucket: str, prefix: str) -> bool:
+    """Return whether all objects under the prefix were deleted."""
+    for page in pages_of(client, "list_objects_v2", Bucket=bucket, Prefix=prefix):
+        keys = [entry["Key"] for entry in page.get("Contents", [])]
+        batch: Any = [{"Key": key} for key in keys if key.startswith(prefix)]
+        if batch and client.delete_objects(Bucket=bucket, Delete={"Objects": batch}).get("Errors"):
+            return False
+    return True

@@ -126,6 +126,8 @@ class Calibration:
                 *(f"--bucket={bucket.name}", f"--region={target.s3_region}", "--noclear"),
                 *(f"--obj.size={size_bytes}", f"--concurrent={_CONCURRENCY}", "--quiet"),
                 *(f"--duration={self.duration_s}s", "--full", f"--benchdata={folder}/run"),
+                # By default, warp signs chunks, which is different work for the server.
+                "--disable-sha256-payload",
                 *([f"--objects={_OBJECTS}"] if operation == "get" else []),
             ]
             self._output(command, keys)

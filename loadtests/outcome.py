@@ -120,7 +120,7 @@ def to_json(outcome: Outcome, verdict: Mapping[str, object] | None = None) -> st
         **{entry.name: getattr(outcome, entry.name) for entry in fields(outcome)},
         "recording": outcome.recording.to_plain(),
     }
-    return msgspec.json.encode(content).decode() + "\n"
+    return json.dumps(msgspec.to_builtins(content)) + "\n"
 
 
 def read_outcome(path: Path) -> Outcome:
@@ -132,6 +132,8 @@ def read_outcome(path: Path) -> Outcome:
     file = path / FILE_NAME if path.is_dir() else path
     try:
         content: dict[str, Any] = json.loads(read_text(file))
+        if "verdict" in content and not content["figures"]:
+            raise LoadTestError(f"the run in {path} was skipped: {content['verdict']['summary']}")
         if content["format_version"] != FORMAT_VERSION:
             raise LoadTestError(
                 f"{file} was written by another version of this test harness. Run the load test "

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from loadtests.outcome import Outcome
 
 _BUSY_SHARE_MAX = 0.85
+_BUSY_USERS_SHARE_MAX = 0.6
 _DELAYED_SHARE_MAX = 0.01
 _MISMATCHES_PER_KIND = 3
 
@@ -102,7 +103,7 @@ def generator_bottleneck(outcome: Outcome) -> str:
 def _wrong_data(outcome: Outcome) -> list[str]:
     """Return a few examples of each kind of wrong data."""
     by_kind: dict[str, list[str]] = {}
-    for text in outcome.recording.wrong_bytes:
+    for text in dict.fromkeys(outcome.recording.wrong_bytes):
         kind = text.partition(": ")[2].rpartition(": ")[0]
         by_kind.setdefault(kind, []).append(f"data mismatch: {text}")
     examples = [text for texts in by_kind.values() for text in texts[:_MISMATCHES_PER_KIND]]
@@ -134,6 +135,11 @@ def _warnings(outcome: Outcome, total: Operation) -> list[str]:
             f"{delayed:,} operations were due while all users were busy. Either the server cannot "
             "sustain the rate, or --concurrency is too low"
         )
+    if outcome.search and outcome.users:
+        # By Little's law, this many users were busy on average.
+        busy = outcome.search.best_rate * (total.waits.percentile_ms(0.5) or 0) / 1000
+        if busy > _BUSY_USERS_SHARE_MAX * outcome.users[0][1]:
+            warnings.append("most users were busy. A higher --concurrency may find a higher rate")
     return list(filter(None, warnings))
 
 

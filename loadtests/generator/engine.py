@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from loadtests.generator.users import S3User, WorkerContext
     from loadtests.plan import Period
 
-_SLICE_S = 0.1
-_POLL_S = 0.02
+_SLICE_S = 0.3
+"""How long a user stays outside Locust's task loop, which is too slow to run for each request."""
+_POLL_S, _IDLE_S = 0.02, 0.1
 _PAUSE_AFTER_ERROR_S = 0.2
 _TIMER_RESOLUTION_S = 0.001
 _DELAYED_S = 0.01
@@ -132,7 +133,7 @@ class Engine:
             while (now_s := meter.clock()) < until_s:
                 due_s = self._await_turn(now_s)
                 if due_s is None:
-                    gevent.sleep(_SLICE_S)
+                    gevent.sleep(_IDLE_S)
                     return
                 self._operate(due_s)
         except _Abandoned:

@@ -137,6 +137,8 @@ class Transport:
             self._connect()
             is_sent = self._send(head, body)
             is_reusable = self._receive(response, head, consume) and is_sent
+            # MinIO closes the connection without notice after it has refused an upload.
+            is_reusable = is_reusable and not (body and response.status >= 300)
         except TimeoutError as error:
             raise S3Error(TIMEOUT) from error
         except OSError as error:

@@ -12,11 +12,15 @@ class MemoryStore(ThreadingHTTPServer):
 
     request_queue_size = 256
 
-    def __init__(self, host):
+    def __init__(self, host, tls):
         super().__init__((host, 0), _Request)
-        self.url = f"http://{host}:{self.server_port}"
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://{host}:{self.server_port}"
         self.objects = {}
         self.requests = []
+        self.versioning_status = 501
+        self.ignores_prefixes = False
         self.closing = threading.Event()
         self.intercept = lambda _: False
 
@@ -61,7 +65,7 @@ class _Request(BaseHTTPRequestHandler):
 
     def _handle_bucket(self, query):
         if query.keys() & {"versions", "versioning"}:
-            self.respond(501, b"<Error><Code>NotImplemented</Code></Error>")
+            self.respond(self.server.versioning_status)
             return
         for key in re.findall("<Key>(.*?)</Key>", self.body.decode()):
             self.server.objects.pop(key, None)
@@ -69,7 +73,7 @@ class _Request(BaseHTTPRequestHandler):
         entries = "".join(
             f"<Contents><Key>{key}</Key></Contents>"
             for key in keys
-            if key.startswith(query.get("prefix", ""))
+            if self.server.ignores_prefixes or key.startswith(query.get("prefix", ""))
         )
         self.respond(200, f"<R><IsTruncated>false</IsTruncated>{entries}</R>".encode())
 
@@ -90,8 +94,8 @@ class _Request(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def memory_store(host="127.0.0.1"):
-    with MemoryStore(host) as store:
+def memory_store(host="127.0.0.1", tls=None):
+    with MemoryStore(host, tls) as store:
         thread = threading.Thread(target=store.serve_forever, args=(0.01,))
         thread.start()
         try:

@@ -76,7 +76,8 @@ def _delete_batch(
     errors: list[ErrorTypeDef] = client.delete_objects(Bucket=bucket, Delete=delete).get(
         "Errors", []
     )
-    if any(error.get("Code") == "AccessDenied" for error in errors):
+    # MinIO reports a locked version as InvalidRequest.
+    if any(error.get("Code") in ("AccessDenied", "InvalidRequest") for error in errors):
         # Request the bypass only when needed, because it fails for users without that permission.
         errors = client.delete_objects(
             Bucket=bucket, Delete=delete, BypassGovernanceRetention=True

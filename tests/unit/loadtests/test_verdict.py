@@ -93,3 +93,8 @@ def test_results_of_earlier_releases_can_be_compared(tmp_path):
     content["recording"] = {"by_second": [[5, "GetObject", [[400, 200]], [], 9]], "wrong_bytes": []}
     (tmp_path / "results.json").write_text(json.dumps(content))
     assert Comparison(read_outcome(tmp_path), read_outcome(tmp_path), 10).judgment.exit_code == 0
+
+
+def test_a_search_warns_if_it_runs_out_of_users():
+    assert judge(replace(searched(1000), users=((0, 128),))).warnings == ()
+    assert "--concurrency" in judge(replace(searched(12_000), users=((0, 128),))).warnings[0]

@@ -1,11 +1,13 @@
 """The commands, with a real Locust master and real workers."""
 
 import json
+import ssl
 
 import psutil
 import pytest
 
 from rucket_platform.substrates.ports import find_free
+from tests.support.certificates import write_certificate
 from tests.support.load_command import load_command, output_of, run_load
 from tests.support.memory_store import memory_store
 from tests.support.polling import wait_until
@@ -79,3 +81,15 @@ def test_a_search_reports_its_rate_and_a_comparison_keeps_its_inputs(common, tmp
     run = tmp_path / "run"
     assert "would replace the input" in run_load(f"compare {run} {run} --report {run}", 2)
     assert (run / "results.json").exists()
+
+
+@pytest.mark.slow
+def test_a_spike_over_tls_trusts_the_configured_ca(common, tmp_path):
+    write_certificate(tmp_path, "127.0.0.1")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
+    with memory_store(tls=tls) as store:
+        flags = f"--endpoint {store.url} --size 1KiB=9,3MiB=1 --shape spike --duration-s 6"
+        run_load(f"run small {common} {flags}", 0, AWS_CA_BUNDLE=str(tmp_path / "cert.pem"))
+    users = json.loads((tmp_path / "run/results.json").read_text())["users"]
+    assert [count for _, count in users] == [4, 20, 4, 4]

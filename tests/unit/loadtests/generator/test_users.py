@@ -95,6 +95,15 @@ def test_a_failed_write_may_take_effect_after_a_later_write(store, user):
     assert user.work.meter.recording.verified_reads == 2
 
 
+def test_a_server_may_close_the_connection_after_refusing_an_upload(store, user):
+    refusal = b"HTTP/1.1 412 Precondition Failed\r\ncontent-length: 0\r\n\r\n"
+    store.intercept = lambda request: request.command == "PUT" and request.send_and_close(refusal)
+    with pytest.raises(RequestFailed, match="412"):
+        user.write(0)
+    user.check(0)
+    assert user.work.meter.recording.verified_reads == 1
+
+
 def test_the_session_token_is_signed(store, user):
     headers = {}
     store.intercept = lambda request: headers.update(request.headers)

@@ -327,8 +327,8 @@ async def _copy_part_content(
     payload = await reader.payload(source, content, span, [computation])
     if payload is None:
         return None
-    stream_id, sealer = reader.encryption.new_part(template.encryption, context.random)
     async with payload:
+        stream_id, sealer = reader.encryption.new_part(template.encryption, context.random)
         ingested = await ingest(
             context, payload, template.storage_class, may_be_inline=False, sealer=sealer
         )

@@ -40,8 +40,9 @@ ENCODED = {
     StoreBatch(2, "t"): "0005930202a174",
     StorePiece(4, 3, ID, 9, crc=7): f"001a98030403c410{ID.hex()}09c207a0",
     CancelUpload(3): "0003920403",
-    Read(5, ID, 1, 2): f"0018960505c410{ID.hex()}0102a0",
-    Reply(5, Status.MISSING, 9, 7): "0006950605010907",
+    Read(5, ID, 1, 2, is_streamed=True): f"0019970505c410{ID.hex()}0102a0c3",
+    Reply(5, Status.MISSING, 9, 7): "0007960605010907c0",
+    Reply(5, Status.OK, 9, 7, (1, 2)): "0009960605000907920102",
     KeepAlive(): "00029107",
     Closing(): "00029108",
 }
@@ -120,3 +121,15 @@ def test_a_damaged_header_is_decoded_or_rejected(valid: str, at: int, junk: byte
 
 def test_the_encoding_of_the_headers_is_stable() -> None:
     assert {header: encode_header(header).hex() for header in ENCODED} == ENCODED
+
+
+@pytest.mark.parametrize(
+    ("decoder", "encoded", "header"),
+    [
+        (FROM_CLIENT, f"0018960505c410{ID.hex()}0102a0", Read(5, ID, 1, 2)),
+        (FROM_SERVER, "0006950605010907", Reply(5, Status.MISSING, 9, 7)),
+        (FROM_SERVER, "0008970605010907c001", Reply(5, Status.MISSING, 9, 7)),
+    ],
+)
+def test_headers_of_other_releases_may_have_fewer_or_more_fields(decoder, encoded, header) -> None:
+    assert decode_message(decoder, bytes.fromhex(encoded))[0] == header

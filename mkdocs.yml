@@ -49,91 +49,70 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
 
 nav:
-  - Get started:
+  - Getting started:
       - Overview: README.md
-      - tutorial.md
-      - operations/install.md
-      - operations/minio-compose.md
-      - operations/moving-from-minio.md
-      - clients.md
-      - mc.md
-  - Concepts:
-      - concepts.md
-      - consistency.md
-      - glossary.md
+      - getting-started/tutorial.md
+      - getting-started/install.md
+      - getting-started/concepts.md
+      - getting-started/clients.md
+      - getting-started/moving-from-minio.md
   - Guides:
       - Deploy:
-          - operations/cluster.md
-          - operations/regions.md
-          - operations/region-comparison.md
-          - operations/deploy.md
-          - operations/stack-changes.md
-          - operations/stack-identities.md
-          - operations/pulumi-program.md
-          - operations/deploy-hosts.md
-          - operations/deploy-kubernetes.md
-          - operations/deploy-aws.md
-          - operations/sizing.md
-          - operations/devices.md
-          - operations/file-systems.md
-          - operations/front.md
-          - operations/proxies.md
-          - operations/outgoing-requests.md
-      - Use:
-          - buckets.md
-          - operations/permissions.md
-          - operations/declarations.md
-          - operations/team.md
-          - operations/service-keys.md
-          - operations/iam.md
-          - operations/condition-keys.md
-          - operations/single-sign-on.md
-          - operations/encryption.md
-          - operations/quotas.md
-          - operations/bucket-replication.md
-          - operations/notifications.md
-          - operations/events.md
-          - operations/access-logs.md
-          - operations/audit-log.md
-          - websites.md
-          - guides/testing-with-rucket.md
-      - Operate:
-          - operations/console.md
-          - operations/monitoring.md
-          - operations/backup.md
-          - operations/upgrades.md
-          - operations/jobs.md
-          - operations/integrity.md
-          - operations/garbage-collection.md
-          - operations/troubleshooting.md
-          - operations/disaster-recovery.md
-  - Reference:
-      - cli.md
-      - operations/rucketctl.md
-      - settings.md
-      - stack-file.md
-      - operations/metrics.md
-      - operations/admin-api.md
-      - s3-operations.md
-      - object-extensions.md
-      - s3-compatibility.md
-      - performance.md
-      - releases.md
-  - Internals:
-      - Design:
-          - architecture.md
-          - consensus-and-erasure-coding.md
-          - blob-link.md
-          - invariants.md
-          - on_disk_format.md
-          - entities.md
-          - decisions/README.md
-      - Testing:
+          - guides/deploy.md
+          - guides/stack-changes.md
+          - guides/deploy-hosts.md
+          - guides/deploy-kubernetes.md
+          - guides/deploy-aws.md
+          - guides/cluster.md
+          - guides/regions.md
+          - guides/sizing.md
+          - guides/devices.md
+          - guides/proxies.md
+      - Verify and test:
           - guides/verify.md
-          - kits.md
-          - cluster-simulator.md
-          - product-simulator.md
-          - client-tests.md
+          - guides/kits.md
+          - guides/load-tests.md
+          - guides/conformance.md
+          - guides/chaos.md
+          - guides/testing-with-rucket.md
+      - Use:
+          - guides/buckets.md
+          - guides/permissions.md
+          - guides/iam.md
+          - guides/single-sign-on.md
+          - guides/declarations.md
+          - guides/encryption.md
+          - guides/bucket-replication.md
+          - guides/notifications.md
+          - guides/audit-log.md
+      - Operate:
+          - guides/console.md
+          - guides/monitoring.md
+          - guides/backup.md
+          - guides/upgrades.md
+          - guides/jobs.md
+          - guides/troubleshooting.md
+          - guides/disaster-recovery.md
+  - Reference:
+      - reference/cli.md
+      - reference/rucketctl.md
+      - reference/settings.md
+      - reference/stack-file.md
+      - reference/metrics.md
+      - reference/admin-api.md
+      - reference/s3-operations.md
+      - reference/object-extensions.md
+      - reference/s3-compatibility.md
+      - reference/consistency.md
+      - reference/mc.md
+      - reference/performance.md
+  - Internals:
+      - internals/architecture.md
+      - internals/consensus-and-erasure-coding.md
+      - internals/invariants.md
+      - internals/on_disk_format.md
+      - internals/testing.md
+      - internals/decisions/README.md
       - Project:
           - CONTRIBUTING.md
           - SECURITY.md
@@ -141,4 +120,6 @@ nav:
           - CODE_OF_CONDUCT.md
 
 not_in_nav: |
-  /decisions/0*.md
+  /internals/decisions/0*.md
+  /operations/
+  /*.md

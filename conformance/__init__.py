@@ -10,5 +10,5 @@ expectations    known failures and the regression gate
 comparison      compares two runs
 features        maps tests to S3 features
 presentation    renders the report
-compatibility   generates docs/s3-compatibility.md
+compatibility   generates docs/reference/s3-compatibility.md
 """

@@ -314,14 +314,14 @@ def _parser() -> argparse.ArgumentParser:
     settle_.set_defaults(run=_settle)
     settle_.add_argument("results", type=Path)
     settle_.add_argument("expectations", type=Path)
-    page_ = commands.add_parser("page", help="write docs/s3-compatibility.md")
+    page_ = commands.add_parser("page", help="write docs/reference/s3-compatibility.md")
     page_.set_defaults(run=_write_page)
     page_.add_argument("results", type=Path)
     page_.add_argument("--expectations", metavar="FILE", type=Path)
     page_.add_argument(
         "--over-tls", metavar="DIR", type=Path, help="report directory of a test run that used TLS"
     )
-    page_.add_argument("--output", type=Path, default=Path("docs/s3-compatibility.md"))
+    page_.add_argument("--output", type=Path, default=Path("docs/reference/s3-compatibility.md"))
     return parser
 
 

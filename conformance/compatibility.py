@@ -1,4 +1,4 @@
-"""Generates docs/s3-compatibility.md from the results of a run.
+"""Generates docs/reference/s3-compatibility.md from the results of a run.
 
 Differences from S3 that the suite does not test are maintained in `differences.txt`. The section on
 IAM and STS comes from `expectations/iam.toml`, which a separate regression check keeps accurate.

@@ -200,7 +200,7 @@ def test_only_writers_remove_unpublished_blobs() -> None:
 
 def test_the_architecture_page_lists_every_reason() -> None:
     """A new function of the removal module needs a row in the table."""
-    page = (_ROOT / "docs/architecture.md").read_text()
+    page = (_ROOT / "docs/internals/architecture.md").read_text()
     names = [each.name for each in _modules()[_REMOVAL].body if isinstance(each, ast.FunctionDef)]
 
     assert [

@@ -201,7 +201,7 @@ def test_topologies_that_pages_show_are_valid() -> None:
 
 def test_the_readme_has_the_score_of_the_last_run() -> None:
     """`python -m conformance page` writes the score; who runs it brings the README up to date."""
-    score = re.search(r"D1 (\d+ of \d+)", _PAGES["docs/s3-compatibility.md"])
+    score = re.search(r"D1 (\d+ of \d+)", _PAGES["docs/reference/s3-compatibility.md"])
 
     assert score is not None
     assert score.group(1) in _PAGES["README.md"]
@@ -233,7 +233,7 @@ async def test_the_page_of_the_admin_api_has_each_of_its_requests() -> None:
         for route in list(AdminApi(Node().gateway)._application.routes)
         for method in route.methods - {"HEAD"}
     }
-    page = _PAGES["docs/operations/admin-api.md"]
+    page = _PAGES["docs/reference/admin-api.md"]
     assert set(re.findall(r"`(GET|POST|PUT|PATCH|DELETE) (/_[^`?]*)", page)) == there
 
 

@@ -1,4 +1,4 @@
-# A tag builds, signs and publishes a release: docs/releases.md.
+# A tag builds, signs and publishes a release: docs/guides/upgrades.md.
 name: Release
 
 on:

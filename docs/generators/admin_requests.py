@@ -96,7 +96,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "PATCH /_admin/v1/account/users/{name}",
             (
                 "Disables or enables an IAM user, and returns its `arn` and `disabled`. See "
-                "[Disable a user](iam.md#disable-a-user) for the other permissions that it needs."
+                "[Disable a user](../guides/iam.md#disable-a-user) for the other permissions that it needs."
             ),
             UserStatus,
         ),
@@ -167,7 +167,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
                 "Returns a page of the requester's `service_keys`. Set `user` to list another "
                 "user's keys, or `all=true` to list the keys of all users. To get the next page, "
                 "pass the value of `next` as `after`. Users do not need admin permissions to "
-                "manage [their own keys](service-keys.md#who-may-manage-keys)."
+                "manage [their own keys](../guides/permissions.md#who-may-manage-keys)."
             ),
             None,
         ),
@@ -206,12 +206,12 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "POST /_admin/v1/buckets/{name}/ignore-acls",
-            "Makes a bucket [ignore ACLs](../buckets.md#buckets-that-ignore-acls).",
+            "Makes a bucket [ignore ACLs](../guides/buckets.md#buckets-that-ignore-acls).",
             None,
         ),
         (
             "GET /_admin/v1/buckets/{name}/quota",
-            "Returns the bucket's [quota](quotas.md) and usage. A limit that is not set is null.",
+            "Returns the bucket's [quota](../guides/buckets.md#bucket-quotas) and usage. A limit that is not set is null.",
             None,
         ),
         (
@@ -266,18 +266,18 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "DELETE /_admin/v1/devices/{number}",
-            "Forgets a [dead device](disaster-recovery.md#replacing-a-dead-device).",
+            "Forgets a [dead device](../guides/disaster-recovery.md#replacing-a-dead-device).",
             None,
         ),
         (
             "GET /_admin/v1/master-keys",
-            "Returns the [state and usage](encryption.md#key-states) of all master `keys`.",
+            "Returns the [state and usage](../guides/encryption.md#key-states) of all master `keys`.",
             None,
         ),
         (
             "GET /_admin/v1/jobs",
             (
-                "Returns the [background jobs](jobs.md) of all `nodes`, and the jobs that are "
+                "Returns the [background jobs](../guides/jobs.md) of all `nodes`, and the jobs that are "
                 "`paused`."
             ),
             None,
@@ -289,7 +289,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "POST /_admin/v1/sessions/revoke",
             (
-                "[Revokes sessions](single-sign-on.md#revoke-sessions). Set exactly one field. "
+                "[Revokes sessions](../guides/single-sign-on.md#revoke-sessions). Set exactly one field. "
                 "As an exception, you can combine `issuer` with `subject`."
             ),
             sessions.Revocation,
@@ -327,7 +327,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "POST /_cluster/nodes/{name}/maintenance",
             (
-                "Starts a [maintenance window](cluster.md#when-a-node-stays-down) and returns its "
+                "Starts a [maintenance window](../guides/cluster.md#when-a-node-stays-down) and returns its "
                 "end time. A duration of 0 ends the window."
             ),
             api._Maintenance,
@@ -336,7 +336,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_cluster/upgrade",
             (
                 "Returns whether the upgrade is "
-                "[finalized](upgrades.md#finalizing-and-rolling-back), and any obstacles."
+                "[finalized](../guides/upgrades.md#finalizing-and-rolling-back), and any obstacles."
             ),
             None,
         ),
@@ -353,7 +353,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_cluster/ok-to-stop",
             (
                 "Checks whether the nodes in `?nodes=a,b` can be [stopped "
-                "safely](cluster.md#checking-before-you-stop-or-erase-nodes). Returns `is_safe`, "
+                "safely](../guides/cluster.md#checking-before-you-stop-or-erase-nodes). Returns `is_safe`, "
                 "the `reasons`, and a sample of the `objects` at risk. The HTTP status is 200 "
                 "whether or not it is safe to stop the nodes."
             ),
@@ -370,7 +370,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_cluster/lost-objects",
             (
-                "Returns a page of [unreadable `objects`](disaster-recovery.md#lost-objects). To "
+                "Returns a page of [unreadable `objects`](../guides/disaster-recovery.md#lost-objects). To "
                 "get the next page, pass the value of `next` as the query parameter `after`."
             ),
             None,
@@ -389,7 +389,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ("GET /_geo/status", "Returns the state of replication to each other region.", None),
         (
             "POST /_geo/verify",
-            "Starts a [comparison](region-comparison.md) with all regions and returns a `token`.",
+            "Starts a [comparison](../guides/regions.md#comparing-and-repairing-regions) with all regions and returns a `token`.",
             None,
         ),
         (
@@ -426,7 +426,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "GET /_geo/buckets/{name}",
-            "Returns the bucket's [multi-region settings](regions.md#per-bucket-settings).",
+            "Returns the bucket's [multi-region settings](../guides/regions.md#per-bucket-settings).",
             None,
         ),
         (

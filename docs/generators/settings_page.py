@@ -1,4 +1,4 @@
-"""Generates docs/settings.md from the server's settings.
+"""Generates docs/reference/settings.md from the server's settings.
 
 What a setting does stands in the docstring of its section, under "Attributes"; its type, limits and
 default are those that the server goes by.
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from pydantic.fields import FieldInfo
 
-PAGE: Final = Path(__file__).parents[2] / "docs" / "settings.md"
+PAGE: Final = Path(__file__).parents[2] / "docs" / "reference" / "settings.md"
 
 EXAMPLES: Final = {
     "": """\

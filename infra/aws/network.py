@@ -45,7 +45,7 @@ class Network:
 def create_network(
     topology: Topology, zones: Iterable[str], settings: AwsSettings, listener_port: int
 ) -> Network:
-    """Create the network, opening only the ports listed in docs/operations/deploy-hosts.md."""
+    """Create the network, opening only the ports listed in docs/guides/deploy-hosts.md."""
     vpc = aws.ec2.Vpc("rucket", cidr_block="10.20.0.0/16", tags={"Name": "rucket"})
     gateway = aws.ec2.InternetGateway("rucket", vpc_id=vpc.id)
     routes = aws.ec2.RouteTable(

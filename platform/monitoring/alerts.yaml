@@ -15,7 +15,7 @@ groups:
         annotations:
           summary: Region {{ $labels.region }} is down
           description: Prometheus cannot scrape any node of this region.
-          runbook: docs/operations/troubleshooting.md#the-server-doesnt-start
+          runbook: docs/guides/troubleshooting.md#the-server-doesnt-start
       - alert: RucketRegionAbsent
         # A pod that is Pending or deleted is not a target, so its `up` disappears instead of becoming 0.
         expr: count by (region) (last_over_time(up{job="rucket"}[1d])) unless on (region) up{job="rucket"}
@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: Region {{ $labels.region }} has no targets
           description: All of its pods are Pending or deleted. If you removed the region, silence this alert for one day.
-          runbook: docs/operations/deploy-kubernetes.md#a-lost-node-or-zone
+          runbook: docs/guides/deploy-kubernetes.md#a-lost-node-or-zone
       - alert: RucketNodeDown
         expr: up{job="rucket"} == 0
         for: 2m
@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} of region {{ $labels.region }} is down
           description: Prometheus cannot scrape {{ $labels.instance }}.
-          runbook: docs/operations/troubleshooting.md#the-server-doesnt-start
+          runbook: docs/guides/troubleshooting.md#the-server-doesnt-start
       - alert: RucketProcessMissing
         expr: |
           (
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: The {{ $labels.role }} process on node {{ $labels.node }} in region {{ $labels.region }} is not running
           description: The process keeps exiting or does not start. Check the server log for the cause.
-          runbook: docs/operations/troubleshooting.md#it-runs-and-says
+          runbook: docs/guides/troubleshooting.md#it-runs-and-says
       - alert: RucketInternalErrors
         # The second half catches a server's first error, because a series that starts at 1 shows no increase.
         expr: |
@@ -60,7 +60,7 @@ groups:
         annotations:
           summary: Internal errors on node {{ $labels.node }} of region {{ $labels.region }}
           description: Requests failed with status 500. Search the server log for "failed, request id".
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
       - alert: RucketRequestsShed
         expr: sum by (region, node) (increase(rucket_requests_total{operation="Shed"}[5m])) > 0
         for: 5m
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} in region {{ $labels.region }} is overloaded
           description: The node rejected {{ $value | humanize }} requests with SlowDown in 5 minutes. Reduce the load or add capacity.
-          runbook: docs/operations/sizing.md#limits
+          runbook: docs/guides/sizing.md#limits
 
   - name: rucket-devices
     rules:
@@ -79,7 +79,7 @@ groups:
         annotations:
           summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
           description: A failed device is read-only. Objects on a lost device are available only if other nodes store them.
-          runbook: docs/operations/devices.md#when-a-device-fails
+          runbook: docs/guides/devices.md#when-a-device-fails
       - alert: RucketDeviceHanging
         expr: rucket_storage_device_hanging > 0
         for: 1m
@@ -87,7 +87,7 @@ groups:
         annotations:
           summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
           description: I/O requests to the device are not completing, so its data cannot be read. Check dmesg for the cause.
-          runbook: docs/operations/devices.md#when-a-device-fails
+          runbook: docs/guides/devices.md#when-a-device-fails
       - alert: RucketDeviceNearlyFull
         # Above 85% usage, a node does not take over the replicas of a failed node (cluster.repair_fill_max).
         expr: |
@@ -98,7 +98,7 @@ groups:
         annotations:
           summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is nearly full
           description: The device has {{ $value | humanizePercentage }} free space.
-          runbook: docs/operations/devices.md#when-a-disk-is-full
+          runbook: docs/guides/devices.md#when-a-disk-is-full
       - alert: RucketDeviceFull
         expr: |
           rucket_storage_device_free_bytes
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is full
           description: The device has {{ $value | humanizePercentage }} free space. Writes fail with status 503 when no space is left.
-          runbook: docs/operations/devices.md#when-a-disk-is-full
+          runbook: docs/guides/devices.md#when-a-disk-is-full
       - alert: RucketGarbageOld
         # One hour more than the default storage.garbage.reader_lease_s. All nodes of a cluster report
         # the same garbage, and max ignores the NaN of a node that is behind.
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: Garbage collection in region {{ $labels.region }} is stalled
           description: Deleted data has been awaiting garbage collection for {{ $value | humanizeDuration }} and still uses disk space.
-          runbook: docs/operations/garbage-collection.md#when-garbage-is-old
+          runbook: docs/guides/jobs.md#when-garbage-is-old
       - alert: RucketMasterKeyMissing
         expr: rucket_encryption_missing_master_keys > 0
         for: 5m
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} lacks a master key
           description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
-          runbook: docs/operations/encryption.md#missing-keys
+          runbook: docs/guides/encryption.md#missing-keys
       - alert: RucketLifecycleWaiting
         expr: max by (region) (rucket_lifecycle_waiting_seconds) > 3600
         for: 5m
@@ -134,14 +134,14 @@ groups:
         annotations:
           summary: Lifecycle rules in region {{ $labels.region }} are not being applied
           description: Lifecycle actions have been waiting for {{ $value | humanizeDuration }}, because the region may lack changes.
-          runbook: docs/operations/jobs.md#when-lifecycle-rules-wait
+          runbook: docs/guides/jobs.md#when-lifecycle-rules-wait
       - alert: RucketDeviceUndrainable
         expr: rucket_storage_device_undrainable > 0
         labels: {severity: warning}
         annotations:
           summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} cannot be drained
           description: The device holds {{ $value }} damaged blobs or segments. Do not remove the device yet.
-          runbook: docs/operations/devices.md#taking-a-device-out
+          runbook: docs/guides/devices.md#taking-a-device-out
 
   - name: rucket-integrity
     rules:
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: Corruption ({{ $labels.kind }}) on node {{ $labels.node }} of region {{ $labels.region }}
           description: The scrubber found corrupt data. The server log identifies the affected data.
-          runbook: docs/operations/integrity.md#when-something-is-found
+          runbook: docs/guides/jobs.md#when-something-is-found
       - alert: RucketScrubLate
         # Two scrub cycles of 7 days. If you change storage.scrub.cycle_days, use twice that value here.
         # A timestamp of 0 means that the server has never completed a cycle.
@@ -167,14 +167,14 @@ groups:
         annotations:
           summary: Scrub of node {{ $labels.node }} in region {{ $labels.region }} is overdue
           description: The scrubber has not completed a cycle for 14 days. Raise storage.scrub.max_bytes_per_s.
-          runbook: docs/operations/integrity.md#the-scrubber
+          runbook: docs/guides/jobs.md#the-scrubber
       - alert: RucketCheckpointsFail
         expr: increase(rucket_checkpoint_failed_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: Checkpoints are failing on node {{ $labels.node }} of region {{ $labels.region }}
           description: The write-ahead log grows until a checkpoint succeeds. Check the server log for the cause.
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
 
   - name: rucket-cluster
     rules:
@@ -185,7 +185,7 @@ groups:
         annotations:
           summary: Region {{ $labels.region }} has no leader
           description: No node reports a Raft leader, so the cluster cannot serve requests.
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
       - alert: RucketQuorumOutOfReach
         expr: rucket_cluster_voters_in_reach <= floor(rucket_cluster_voters / 2)
         for: 1m
@@ -193,7 +193,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} of region {{ $labels.region }} cannot reach a quorum
           description: The node can reach only {{ $value }} of the voters. Without a majority, it returns status 503.
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
       - alert: RucketVoterOutOfReach
         expr: max by (region) (rucket_cluster_voters - rucket_cluster_voters_in_reach) > 0
         for: 1m
@@ -201,7 +201,7 @@ groups:
         annotations:
           summary: Voters of region {{ $labels.region }} are unreachable
           description: "Unreachable voters: {{ $value }}. The cluster tolerates fewer node failures until they return."
-          runbook: docs/operations/cluster.md#a-node-that-stays-away
+          runbook: docs/guides/cluster.md#a-node-that-stays-away
       - alert: RucketNodeOutOfReach
         expr: count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
         for: 1m
@@ -209,7 +209,7 @@ groups:
         annotations:
           summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is unreachable
           description: This node is unreachable from {{ $value }} of its peers.
-          runbook: docs/operations/cluster.md#a-node-that-stays-away
+          runbook: docs/guides/cluster.md#a-node-that-stays-away
       - alert: RucketNodeWithoutPod
         expr: |
           count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
@@ -220,7 +220,7 @@ groups:
         annotations:
           summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} has no running pod
           description: The pod is Pending, or it was removed without a drain. Evictions are blocked until the pod returns or the node is removed.
-          runbook: docs/operations/deploy-kubernetes.md#more-and-fewer-nodes
+          runbook: docs/guides/deploy-kubernetes.md#more-and-fewer-nodes
       - alert: RucketNodeNotReady
         expr: rucket_cluster_is_ready == 0
         for: 5m
@@ -228,7 +228,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} of region {{ $labels.region }} is not ready
           description: The node is missing metadata that its peers have, so it returns status 503.
-          runbook: docs/operations/cluster.md#damaged-or-outdated-metadata
+          runbook: docs/guides/cluster.md#damaged-or-outdated-metadata
       - alert: RucketNodeBehind
         expr: max by (region, exported_node) (rucket_cluster_behind_entries) > 10000
         for: 5m
@@ -236,7 +236,7 @@ groups:
         annotations:
           summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is falling behind
           description: The node is {{ $value }} entries behind in the Raft log.
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
       - alert: RucketNodeClockWrong
         expr: max by (region, exported_node) (abs(rucket_cluster_clock_deviation_seconds)) > 0.5
         for: 1m
@@ -244,14 +244,14 @@ groups:
         annotations:
           summary: Clock of node {{ $labels.exported_node }} in region {{ $labels.region }} is wrong
           description: The node's clock differs from most other clocks in the cluster by {{ $value | humanizeDuration }}. Check NTP on the node.
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
       - alert: RucketConnectionsRefused
         expr: increase(rucket_cluster_refused_connections_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Connections to node {{ $labels.node }} of region {{ $labels.region }} are refused ({{ $labels.reason }})
           description: Two nodes have different values of cluster.secret, cluster.peer_keys or cluster.peers, or another program is connecting to the port. The server log shows the remote address.
-          runbook: docs/operations/troubleshooting.md#it-runs-and-says
+          runbook: docs/guides/troubleshooting.md#it-runs-and-says
       - alert: RucketReplicasMissing
         expr: sum by (region) (rucket_repair_missing_blobs) > 0
         for: 1h
@@ -259,7 +259,7 @@ groups:
         annotations:
           summary: Replicas of {{ $value }} blobs are missing in region {{ $labels.region }}
           description: Objects are under-replicated and tolerate fewer node failures.
-          runbook: docs/operations/cluster.md#a-node-that-stays-away
+          runbook: docs/guides/cluster.md#a-node-that-stays-away
       - alert: RucketFragmentsUnfit
         expr: sum by (region) (rucket_repair_unfit_blobs) > 0
         for: 6h
@@ -267,14 +267,14 @@ groups:
         annotations:
           summary: Region {{ $labels.region }} has {{ $value }} blobs with more fragments than nodes
           description: These erasure-coded blobs have not been re-encoded for the smaller cluster. Check the leader's log for the cause.
-          runbook: docs/operations/cluster.md#adding-and-removing-nodes
+          runbook: docs/guides/cluster.md#adding-and-removing-nodes
       - alert: RucketBlobsLost
         expr: rucket_repair_unrecoverable_blobs > 0 or increase(rucket_repair_lost_blobs_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: Blobs of region {{ $labels.region }} are lost
           description: Node {{ $labels.node }} has found unrecoverable objects. List them with rucket cluster lost-objects, and restore them from a backup.
-          runbook: docs/operations/cluster.md#lost-objects
+          runbook: docs/guides/cluster.md#lost-objects
 
   - name: rucket-replication
     rules:
@@ -285,7 +285,7 @@ groups:
         annotations:
           summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
           description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
-          runbook: docs/operations/regions.md#replicating-regions
+          runbook: docs/guides/regions.md#replicating-regions
       - alert: RucketRegionsDiffer
         expr: max by (region, exported_region, kind) (rucket_region_comparison_differences) > 0
         for: 15m
@@ -293,7 +293,7 @@ groups:
         annotations:
           summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have {{ $labels.kind }} differences
           description: The last comparison left {{ $value }} differences. Run `rucket geo verify` for details.
-          runbook: docs/operations/region-comparison.md#results
+          runbook: docs/guides/regions.md#results
       - alert: RucketRegionComparisonOverdue
         expr: time() - max by (region, exported_region) (rucket_region_comparison_timestamp_seconds) > 172800
         for: 1h
@@ -301,7 +301,7 @@ groups:
         annotations:
           summary: Region {{ $labels.region }} has no recent comparison with {{ $labels.exported_region }}
           description: Differences go unnoticed, and tombstones accumulate. Run `rucket geo status` to find the cause.
-          runbook: docs/operations/region-comparison.md#results
+          runbook: docs/guides/regions.md#results
       - alert: RucketRegionClockWrong
         expr: rucket_hlc_ahead_seconds > 0.5 and increase(rucket_hlc_waits_total[10m]) > 0
         for: 5m
@@ -309,7 +309,7 @@ groups:
         annotations:
           summary: The clock in region {{ $labels.region }} is ahead of the clock in region {{ $labels.exported_region }}
           description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.
-          runbook: docs/operations/regions.md#what-regions-promise
+          runbook: docs/guides/regions.md#what-regions-promise
       - alert: RucketBucketReplicationBehind
         expr: max by (region, target) (rucket_bucket_replication_lag_seconds) > 900
         for: 5m
@@ -317,7 +317,7 @@ groups:
         annotations:
           summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is lagging
           description: The lag is {{ $value | humanizeDuration }}. The target is down or too slow.
-          runbook: docs/operations/bucket-replication.md#what-is-promised
+          runbook: docs/guides/bucket-replication.md#what-is-promised
       - alert: RucketBucketReplicationFailed
         expr: |
           increase(rucket_bucket_replication_failed_total[10m]) > 0
@@ -328,7 +328,7 @@ groups:
         annotations:
           summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is failing
           description: The target permanently rejected some objects. The log of node {{ $labels.node }} lists them.
-          runbook: docs/operations/bucket-replication.md#what-is-promised
+          runbook: docs/guides/bucket-replication.md#what-is-promised
 
   - name: rucket-deliveries
     rules:
@@ -338,7 +338,7 @@ groups:
         annotations:
           summary: Event notifications of region {{ $labels.region }} were lost
           description: The event receiver fell too far behind, so undelivered events were discarded.
-          runbook: docs/operations/events.md#what-is-promised
+          runbook: docs/guides/notifications.md#what-is-promised
       - alert: RucketEventsBehind
         expr: |
           min_over_time(rucket_events_backlog_records[30m]) > 0
@@ -348,28 +348,28 @@ groups:
         annotations:
           summary: Event backlog in region {{ $labels.region }} is growing
           description: The event receiver is down or too slow. The backlog is at least {{ $value }} records.
-          runbook: docs/operations/events.md#what-is-promised
+          runbook: docs/guides/notifications.md#what-is-promised
       - alert: RucketNotificationsLost
         expr: time() - max by (region, target) (rucket_notification_last_loss_timestamp_seconds > 0) < 3600
         labels: {severity: critical}
         annotations:
           summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were lost
           description: The target fell too far behind, so undelivered notifications were discarded.
-          runbook: docs/operations/notifications.md#when-events-are-lost
+          runbook: docs/guides/notifications.md#when-events-are-lost
       - alert: RucketNotificationsDelayed
         expr: max by (region, target) (rucket_notification_oldest_event_age_seconds) > 300
         labels: {severity: warning}
         annotations:
           summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} are delayed
           description: The target is down or too slow. Events are lost if the backlog exceeds notifications.backlog_bytes_max.
-          runbook: docs/operations/notifications.md#when-a-target-is-down
+          runbook: docs/guides/notifications.md#when-a-target-is-down
       - alert: RucketNotificationsRefused
         expr: increase(rucket_notification_refused_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were dropped
           description: A bucket has a rule for the target, but the bucket's owner is no longer allowed to use the target.
-          runbook: docs/operations/notifications.md#when-events-are-lost
+          runbook: docs/guides/notifications.md#when-events-are-lost
       - alert: RucketAuditRecordsDropped
         expr: |
           increase(rucket_audit_records_dropped_total[10m]) > 0
@@ -380,14 +380,14 @@ groups:
         annotations:
           summary: Audit records from node {{ $labels.node }} were dropped
           description: The audit {{ $labels.sink }} is failing or too slow, so the queue of per-request audit records is full.
-          runbook: docs/operations/audit-log.md#when-records-are-dropped-or-delayed
+          runbook: docs/guides/audit-log.md#when-records-are-dropped-or-delayed
       - alert: RucketAuditChangesWait
         expr: min by (region, sink) (rucket_audit_oldest_change_age_seconds) > 600
         labels: {severity: warning}
         annotations:
           summary: Audit records from region {{ $labels.region }} are not being delivered
           description: Records of configuration changes have been queued for the audit {{ $labels.sink }} for more than ten minutes. They are kept until it accepts them.
-          runbook: docs/operations/audit-log.md#when-records-are-dropped-or-delayed
+          runbook: docs/guides/audit-log.md#when-records-are-dropped-or-delayed
       - alert: RucketAccessLogLinesLost
         expr: |
           increase(rucket_access_log_lines_total{outcome=~"refused|dropped"}[10m]) > 0
@@ -398,7 +398,7 @@ groups:
         annotations:
           summary: Access log lines from region {{ $labels.region }} were {{ $labels.outcome }}
           description: The target bucket rejected the lines, or the queue was full. Check the log of node {{ $labels.node }} for the cause.
-          runbook: docs/operations/access-logs.md#what-is-promised
+          runbook: docs/guides/audit-log.md#what-is-promised
       - alert: RucketAccessLogsWait
         expr: rucket_access_log_waiting_seconds > 900
         for: 5m
@@ -406,7 +406,7 @@ groups:
         annotations:
           summary: Access log delivery is delayed on node {{ $labels.node }} of region {{ $labels.region }}
           description: The oldest line has been queued for {{ $value | humanizeDuration }}. Check the server log for the cause.
-          runbook: docs/operations/troubleshooting.md#alerts
+          runbook: docs/guides/troubleshooting.md#alerts
 
   - name: rucket-roles
     rules:
@@ -416,7 +416,7 @@ groups:
         annotations:
           summary: Role {{ $labels.arn }} in region {{ $labels.region }} trusts other people's repositories
           description: The trust policy allows GitHub Actions or GitLab.com without naming an owner.
-          runbook: docs/operations/single-sign-on.md#public-ci-services
+          runbook: docs/guides/single-sign-on.md#public-ci-services
 
   - name: rucket-quotas
     rules:
@@ -430,7 +430,7 @@ groups:
         annotations:
           summary: Bucket {{ $labels.bucket }} in region {{ $labels.region }} is close to its quota
           description: The bucket has used {{ $value | humanizePercentage }} of its quota. Writes that would exceed the quota are refused.
-          runbook: docs/operations/quotas.md#when-a-bucket-nears-its-quota
+          runbook: docs/guides/buckets.md#when-a-bucket-nears-its-quota
 
   - name: rucket-backups
     rules:
@@ -447,4 +447,4 @@ groups:
         annotations:
           summary: Backup of region {{ $labels.region }} is overdue
           description: "{{ if eq $value 0.0 }}No backup has completed yet{{ else }}The newest complete backup is {{ $value | humanizeDuration }} old{{ end }}. The leader's log gives the reason."
-          runbook: docs/operations/backup.md#by-schedule
+          runbook: docs/guides/backup.md#by-schedule

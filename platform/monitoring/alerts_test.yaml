@@ -313,12 +313,12 @@ tests:
             exp_annotations:
               summary: Backup of region eu is overdue
               description: No backup has completed yet. The leader's log gives the reason.
-              runbook: docs/operations/backup.md#by-schedule
+              runbook: docs/guides/backup.md#by-schedule
           - exp_labels: {region: us, severity: warning}
             exp_annotations:
               summary: Backup of region us is overdue
               description: The newest complete backup is 2h 0m 0s old. The leader's log gives the reason.
-              runbook: docs/operations/backup.md#by-schedule
+              runbook: docs/guides/backup.md#by-schedule
   - name: "First failure: a counter that begins at 1 counts, and an old one that Prometheus meets doesn't"
     interval: 1m
     input_series:

@@ -250,7 +250,7 @@ def _distributed_mode_error(cause: str) -> ConfigurationError:
     return ConfigurationError(
         f"this command starts only a single server, but {cause} describes a distributed MinIO "
         "deployment. To run a Rucket cluster, start each node with `rucket serve --peers`. See "
-        "docs/operations/cluster.md"
+        "docs/guides/cluster.md"
     )
 
 

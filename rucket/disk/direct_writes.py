@@ -1,7 +1,7 @@
 """Large writes that bypass the page cache (O_DIRECT).
 
 Copying large bodies into the page cache took 40% of the gateways' CPU time during multipart uploads
-(docs/decisions/0006-io-path.md). The cost of direct I/O is that the first read must go to the
+(docs/internals/decisions/0006-io-path.md). The cost of direct I/O is that the first read must go to the
 device. Like buffered writes, direct writes are not durable until the file is synced.
 
 ::

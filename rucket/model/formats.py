@@ -1,6 +1,6 @@
 """Errors for unsupported format versions. Rucket reads every version that has been released.
 
-`docs/on_disk_format.md` describes how each format evolves.
+`docs/internals/on_disk_format.md` describes how each format evolves.
 """
 
 from __future__ import annotations

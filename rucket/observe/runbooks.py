@@ -11,7 +11,7 @@ from rucket.ports.monitoring import Runbook
 
 
 def _runbook(manual: str, *steps: str) -> Runbook:
-    return Runbook(steps, f"docs/operations/{manual}")
+    return Runbook(steps, f"docs/guides/{manual}")
 
 
 _DEVICE_NEARLY_FULL: Final = (
@@ -115,7 +115,7 @@ RUNBOOKS: Final = {
     "RucketDeviceNearlyFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
     "RucketDeviceFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
     "RucketGarbageOld": _runbook(
-        "garbage-collection.md#when-garbage-is-old",
+        "jobs.md#when-garbage-is-old",
         "Run `rucket admin job list`. If the `garbage` job is paused, resume it. If it is "
         "failing, the list shows the error.",
         "Also check whether a backup is still running.",
@@ -143,7 +143,7 @@ RUNBOOKS: Final = {
         "shows it as drained.",
     ),
     "RucketDamageFound": _runbook(
-        "integrity.md#when-something-is-found",
+        "jobs.md#when-something-is-found",
         "Find the affected objects in the node's log.",
         "Check the device with `dmesg` and SMART.",
         "A cluster replaces a damaged blob automatically. On a single server, upload the object "
@@ -151,7 +151,7 @@ RUNBOOKS: Final = {
         "A damaged index needs no action, because Rucket rebuilds it.",
     ),
     "RucketScrubLate": _runbook(
-        "integrity.md#the-scrubber",
+        "jobs.md#the-scrubber",
         "Run `rucket admin job list`. If the `scrub` job is paused, resume it. If it is "
         "failing, the list shows the error.",
         "If the scrubber is running but too slow, raise `storage.scrub.max_bytes_per_s` to speed "
@@ -222,13 +222,13 @@ RUNBOOKS: Final = {
         "Replication catches up automatically. Do not remove this region until the lag is zero.",
     ),
     "RucketRegionsDiffer": _runbook(
-        "region-comparison.md#results",
+        "regions.md#results",
         "Run `rucket geo verify` to repeat the comparison and see the differences.",
         "Keep or delete undecided versions with `rucket geo resolve`.",
         "Do not remove a region until the result is `equal`.",
     ),
     "RucketRegionComparisonOverdue": _runbook(
-        "region-comparison.md#results",
+        "regions.md#results",
         "Run `rucket geo status` to see why the comparison has not finished.",
         "Check that the other region is reachable and upgraded, and that the `region-comparison` "
         "job is not paused in either region.",
@@ -251,7 +251,7 @@ RUNBOOKS: Final = {
         "Run `rucket admin replication retry BUCKET` to send the rejected objects again.",
     ),
     "RucketEventsLost": _runbook(
-        "events.md#what-is-promised",
+        "notifications.md#what-is-promised",
         "Repair the event receiver. The leader's log shows the delivery error and the range of "
         "write-ahead log records whose events were lost.",
         "The lost events are not sent again. List the affected buckets to find the changes that "
@@ -259,7 +259,7 @@ RUNBOOKS: Final = {
         "To survive longer outages, raise `events.backlog_bytes_max`.",
     ),
     "RucketEventsBehind": _runbook(
-        "events.md#what-is-promised",
+        "notifications.md#what-is-promised",
         "Run `rucket admin job list`. If the `events` job is paused, resume it. If it is "
         "failing, the list shows the error.",
         "Repair or speed up the receiver before the backlog reaches `events.backlog_bytes_max`. "
@@ -297,12 +297,10 @@ RUNBOOKS: Final = {
     "RucketAuditChangesWait": _runbook(
         "audit-log.md#when-records-are-dropped-or-delayed", *_AUDIT_RECORDS_DROPPED
     ),
-    "RucketAccessLogLinesLost": _runbook(
-        "access-logs.md#what-is-promised", *_ACCESS_LOG_LINES_LOST
-    ),
+    "RucketAccessLogLinesLost": _runbook("audit-log.md#what-is-promised", *_ACCESS_LOG_LINES_LOST),
     "RucketAccessLogsWait": _runbook("troubleshooting.md#alerts", *_ACCESS_LOG_LINES_LOST),
     "RucketBucketQuotaNearlyReached": _runbook(
-        "quotas.md#when-a-bucket-nears-its-quota",
+        "buckets.md#when-a-bucket-nears-its-quota",
         "Run `rucket admin quota show BUCKET` to see the limits and the usage.",
         "Delete objects, old versions or unfinished uploads, which all count toward the quota. A "
         "lifecycle rule can do this automatically.",

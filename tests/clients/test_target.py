@@ -41,8 +41,10 @@ def test_missing_variable_is_named(name: str) -> None:
 
 @pytest.mark.parametrize("client", ALL_CLIENTS, ids=lambda client: client.name)
 def test_page_states_the_version(client: Client) -> None:
-    """The table in docs/clients.md has the versions of the locks."""
-    page = (Path(__file__).parents[2] / "docs" / "clients.md").read_text(encoding="utf-8")
+    """The table in docs/getting-started/clients.md has the versions of the locks."""
+    page = (Path(__file__).parents[2] / "docs" / "getting-started" / "clients.md").read_text(
+        encoding="utf-8"
+    )
 
     assert f"| {client.version.removeprefix('v')} |" in page
 

@@ -15,7 +15,7 @@ NGINX = Path("/usr/sbin/nginx")
 PROXY = "127.0.8.1"
 """The address from which nginx connects to the console."""
 
-_PAGE = Path(__file__).parents[2] / "docs" / "operations" / "console.md"
+_PAGE = Path(__file__).parents[2] / "docs" / "guides" / "console.md"
 _TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 

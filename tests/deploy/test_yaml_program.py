@@ -23,7 +23,7 @@ def program(project):
     progress = Progress(Console(stderr=True))
     ensure_yaml_host(ensure_tools(progress), progress)
     (project.infra / f"Pulumi.{STACK}.yaml").write_text("config: {}\n")
-    (page,) = (REPOSITORY / "docs").rglob("pulumi-program.md")
+    (page,) = (REPOSITORY / "docs").rglob("deploy.md")
     return yaml.safe_load(re.search(r"```yaml\n(.*?)```", page.read_text(), re.DOTALL)[1])
 
 

@@ -19,7 +19,7 @@ from tests.support.clients import boto_client, s3_client
 from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess, free_ports
 
-PAGE = Path(__file__).parents[2] / "docs" / "operations" / "proxies.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "proxies.md"
 PROXY = "127.0.8.1"
 _TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 

@@ -33,7 +33,7 @@ from tests.hosts.deployment import (
 from tests.support.markdown_text import BLOCK
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
-_PAGE = REPOSITORY / "docs" / "operations" / "deploy-hosts.md"
+_PAGE = REPOSITORY / "docs" / "guides" / "deploy-hosts.md"
 
 
 @pytest.fixture(scope="module")

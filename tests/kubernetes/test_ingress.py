@@ -20,7 +20,7 @@ from tests.kubernetes.downloads import ensure_traefik
 from tests.kubernetes.release import BUCKET, WAIT_S_MAX, Release, differing
 from tests.support.server import free_ports
 
-_PAGE: Final = REPOSITORY / "docs" / "operations" / "deploy-kubernetes.md"
+_PAGE: Final = REPOSITORY / "docs" / "guides" / "deploy-kubernetes.md"
 _KEYS: Final = ("a//b", "a/./b", "a/../b", "/a", "a/", "50% + ü;#?\\", "a%2Fb")
 _SLOW_UPLOAD_S: Final = 65  # Traefik's own limit is 60
 

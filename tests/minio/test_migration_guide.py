@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations/moving-from-minio.md against a real MinIO server."""
+"""Runs the commands of docs/getting-started/moving-from-minio.md against a real MinIO server."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.timeout(900)
 
-_GUIDE = (Path(__file__).parents[2] / "docs" / "operations" / "moving-from-minio.md").read_text()
+_GUIDE = (
+    Path(__file__).parents[2] / "docs" / "getting-started" / "moving-from-minio.md"
+).read_text()
 _SECRET = "unchanged-secret"
 _KEYS = ("alice", "bob", "carol", "dave", "reader", "paused", "of-root", None)
 _PHOTOS = ["arn:aws:s3:::photos/*"]

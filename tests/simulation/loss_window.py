@@ -1,5 +1,5 @@
 """Which blobs a power cut may take, where gateways sync them later than they answer: what
-docs/consistency.md promises of `storage.sync.data`, kept beside what the product does.
+docs/reference/consistency.md promises of `storage.sync.data`, kept beside what the product does.
 
 A gateway that was killed syncs nothing any more, and the kernel of the simulated machine writes
 nothing of its own accord: what was in the window then is so until the next power cut.

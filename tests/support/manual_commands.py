@@ -12,7 +12,7 @@ from tests.support.markdown_text import BLOCK, prose
 from tests.support.paths import REPOSITORY
 
 _TESTS: Final = REPOSITORY / "tests"
-_PAGES: Final = sorted((REPOSITORY / "docs" / "operations").glob("deploy*.md"))
+_PAGES: Final = sorted((REPOSITORY / "docs" / "guides").glob("deploy*.md"))
 _COMMAND: Final = re.compile(
     r"(?:[A-Z_]+=\S+ )*"
     r"(?:apt|aws|docker|eval|helm|journalctl|kubectl|make|podman|pulumi|python|rucket|rucketctl|ssh|sudo"

@@ -5,7 +5,7 @@ import textwrap
 
 from tests.support.paths import REPOSITORY
 
-_PAGES = REPOSITORY / "docs" / "operations"
+_PAGES = REPOSITORY / "docs" / "guides"
 
 
 def blocks(language: str, page: str = "single-sign-on.md") -> dict[str, list[str]]:

@@ -1,7 +1,7 @@
 # A cluster of three nodes without Helm: kubectl apply -f rucket.yaml, in the namespace `default`.
 #
 # Choose the secrets here, and the image and the size below. `make chart-files` makes all that follows this
-# Secret of the chart in infra/charts/rucket, which can do more: docs/operations/deploy-kubernetes.md
+# Secret of the chart in infra/charts/rucket, which can do more: docs/guides/deploy-kubernetes.md
 apiVersion: v1
 kind: Secret
 metadata: {name: rucket}

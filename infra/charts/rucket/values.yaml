@@ -33,7 +33,7 @@ auth:
 # The region name that clients sign requests for (server.region)
 region: us-east-1
 
-# Additional sections of rucket.toml. See docs/settings.md.
+# Additional sections of rucket.toml. See docs/reference/settings.md.
 settings: {}
 #  cluster: {placement: zone-aware}
 #  server: {workers: 4}
@@ -56,7 +56,7 @@ extraInitContainers: []
 extraObjects: []
 
 # Buckets and identities to create if they are missing. Nothing is deleted or overwritten.
-# See docs/operations/declarations.md. The entries have the keys of [declare] in docs/settings.md.
+# See docs/guides/declarations.md. The entries have the keys of [declare] in docs/reference/settings.md.
 declare:
   buckets: [] # - {name: photos, versioning: true, quota_bytes: 100GiB}
   policies: [] # - {name: photos-read, document: {Version: "2012-10-17", Statement: [...]}}
@@ -65,7 +65,7 @@ declare:
   # select other keys of the Secret, and access_key gives the access key directly.
   users: [] # - {name: app, existingSecret: app-s3, policies: [readwrite], groups: [readers]}
 
-# Scheduled backups. See docs/operations/backup.md. Put other keys of [backup] in `settings`.
+# Scheduled backups. See docs/guides/backup.md. Put other keys of [backup] in `settings`.
 backup:
   target: "" # s3://BUCKET/PREFIX, or a directory such as /backup
   interval: 24h
@@ -75,13 +75,13 @@ backup:
   existingSecret: "" # keys: access_key and secret_key for the backup store
   existingClaim: "" # a ReadWriteMany claim to mount at `target`, if that is a directory
 
-# Request tracing with OpenTelemetry. See docs/operations/monitoring.md#traces
+# Request tracing with OpenTelemetry. See docs/guides/monitoring.md#traces
 tracing:
   url: "" # an OTLP/HTTP collector, such as http://collector.monitoring.svc:4318
   sampleRatio: 0.01 # the fraction to sample of requests that arrive without a trace context
   existingSecret: "" # `headers` for the collector: ["authorization: Bearer …"]
 
-# Encryption at rest. See docs/operations/encryption.md.
+# Encryption at rest. See docs/guides/encryption.md.
 encryption:
   existingSecret: "" # keys: master_key and, after a key rotation, previous_keys: ["…"]
   enabled: false # true encrypts every new object, and false only when clients request it
@@ -93,7 +93,7 @@ persistence:
   whenDeleted: Retain # or Delete: what `helm uninstall` does with the volumes, and with a generated Secret
   annotations: {}
   existingClaim: "" # the data volume of a single server, in place of a new claim
-  # Additional blob volumes for each pod. See docs/operations/devices.md.
+  # Additional blob volumes for each pod. See docs/guides/devices.md.
   devices: []
   #  - {name: disk1, size: 2Ti, storageClass: hdd, weight: 1, storageClasses: [STANDARD_IA], draining: false}
   weight: 1 # the data volume's share of new blobs if there are devices; 0 keeps it for metadata
@@ -115,7 +115,7 @@ service:
   annotations: {}
 
 # To use the address and scheme of clients behind the ingress, add the controller's pods to
-# settings.server.proxy_networks. See docs/operations/proxies.md.
+# settings.server.proxy_networks. See docs/guides/proxies.md.
 ingress:
   enabled: false
   className: ""
@@ -124,7 +124,7 @@ ingress:
   tls: []
   #  - {secretName: s3-tls, hosts: [s3.example.com]}
 
-# The web console. See docs/operations/console.md.
+# The web console. See docs/guides/console.md.
 console:
   enabled: false
   publicUrl: "" # the URL at which browsers reach the console, such as https://console.example.com
@@ -138,7 +138,7 @@ console:
     annotations: {} # raise the body size limit, as for the S3 ingress
     tls: []
 
-# Replication between regions. See docs/operations/regions.md.
+# Replication between regions. See docs/guides/regions.md.
 geo:
   regions: [] # the address of every region, including this region: [eu-central-1=10.96.0.50:9004, …]
   secret: "" # 32 or more characters, the same in all regions
@@ -155,7 +155,7 @@ metrics:
     interval: 15s
     labels: {}
   prometheusRule:
-    enabled: false # the alerts in docs/operations/monitoring.md. Enable in only one release.
+    enabled: false # the alerts in docs/guides/monitoring.md. Enable in only one release.
     labels: {}
     runbookBaseUrl: "" # the URL of the repository's files; turns the runbook of each alert into a link
   dashboards:

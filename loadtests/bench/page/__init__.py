@@ -1,1 +1,1 @@
-"""Runs all benchmarks for `docs/performance.md` and generates that page's tables."""
+"""Runs all benchmarks for `docs/reference/performance.md` and generates that page's tables."""

@@ -37,7 +37,7 @@ from loadtests.bench.rendering import markdown_table
 from loadtests.bench.throughput import BASELINE_TITLE
 from rucket_platform.command_line import ExitCode, interrupts_deferred, run_command
 
-PAGE, README = Path("docs/performance.md"), Path("README.md")
+PAGE, README = Path("docs/reference/performance.md"), Path("README.md")
 PEERS = ("minio", "mc", "garage")
 IDLE_TRIES = 20
 CLEANUP_TIMEOUT_S = 90.0

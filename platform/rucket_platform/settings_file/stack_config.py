@@ -1,6 +1,6 @@
 """Converts the `rucket:topology` object of a Pulumi stack file to a validated topology.
 
-docs/stack-file.md describes the fields. This module applies the defaults that depend on other
+docs/reference/stack-file.md describes the fields. This module applies the defaults that depend on other
 fields, merges settings, and reads the PEM files that `tls` refers to.
 """
 

@@ -159,7 +159,7 @@ class Commands:
             raise StackError(
                 f"stack {self._workspace.stack} has no previous release to roll back to. "
                 "Rollback is available only after an upgrade on hosts or Kubernetes. For local "
-                "processes and containers, see docs/operations/upgrades.md."
+                "processes and containers, see docs/guides/upgrades.md."
             )
         os.environ.update(variables)
         previous = " and ".join(variables.values())
@@ -171,7 +171,7 @@ class Commands:
             raise StackError(
                 f"{error}\nthe upgrade is finalized, so {previous} can no longer read the data. To "
                 "roll back, restore a backup from before the upgrade. See "
-                "docs/operations/backup.md."
+                "docs/guides/backup.md."
             ) from error
         _print(
             f"stack {self._workspace.stack} was rolled back to {previous}. Running `up` again will "

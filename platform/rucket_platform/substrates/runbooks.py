@@ -50,7 +50,7 @@ def manual_pages() -> Mapping[str, str]:
         str(page.relative_to(manual).with_suffix(".html")): _PAGE.format(
             title=html.escape(page.stem), body=_render(page.read_text(encoding="utf-8"))
         )
-        for page in sorted((*manual.glob("*.md"), *manual.glob("operations/*.md")))
+        for page in sorted(manual.rglob("*.md"))
     }
 
 

@@ -10,7 +10,7 @@ from rucket.cli.inspection import blob, index, log, segment
 _HELP: Final = """Show the contents of the files in a data directory.
 
 These commands change nothing and work while the server is running. Secrets and object data are
-never shown, only their sizes. docs/on_disk_format.md explains the fields.
+never shown, only their sizes. docs/internals/on_disk_format.md explains the fields.
 """
 
 _EPILOG: Final = """Examples:

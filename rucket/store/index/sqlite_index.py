@@ -3,7 +3,7 @@
 This mode is safe because SQLite syncs its own WAL before it checkpoints. After a power failure, the
 database is consistent as of some earlier commit. The applied position is stored as an ordinary row,
 and later changes are replayed from Rucket's WAL, which is synced before it is applied. See
-docs/decisions/.
+docs/internals/decisions/.
 
 `rucket.store.index.sqlite_rows` describes the table layout. SQLite does not checksum its pages, so
 values and attachments end with a CRC32C (`rucket.store.index.row_checksum`). Every process has its

@@ -1,6 +1,6 @@
 """Bit rot in the log, blobs and small files: every changed byte is harmless or found.
 
-Source: docs/on_disk_format.md, "What finds damage".
+Source: docs/internals/on_disk_format.md, "What finds damage".
 """
 
 from __future__ import annotations

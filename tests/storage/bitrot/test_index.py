@@ -1,6 +1,6 @@
 """Bit rot in the index: no row is ever shown that isn't what was written, and none is lost unseen.
 
-Source: docs/on_disk_format.md, "What finds damage".
+Source: docs/internals/on_disk_format.md, "What finds damage".
 """
 
 from __future__ import annotations

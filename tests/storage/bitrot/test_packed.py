@@ -1,7 +1,7 @@
 """Bit rot in segments of packed blobs, some of them moved, and in the maps that lead to these:
 every changed byte is harmless or found, and takes nothing with it but its own blob.
 
-Source: docs/on_disk_format.md, "What finds damage".
+Source: docs/internals/on_disk_format.md, "What finds damage".
 """
 
 from __future__ import annotations

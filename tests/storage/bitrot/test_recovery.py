@@ -1,6 +1,6 @@
 """Bit rot in what a start reads back: the log and SQLite's WAL.
 
-Source: docs/on_disk_format.md, "What finds damage".
+Source: docs/internals/on_disk_format.md, "What finds damage".
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The supervisor, with real processes. Source: docs/architecture.md, "Processes"."""
+"""The supervisor, with real processes. Source: docs/internals/architecture.md, "Processes"."""
 
 import os
 import signal

@@ -60,7 +60,7 @@ def rules(given: dict[str, Any], direction: str, group: str) -> set[tuple[int, s
 
 
 def test_the_ports_of_hosts_are_open_to_those_who_need_them_and_no_others() -> None:
-    """As docs/operations/deploy-hosts.md lists them; nodes reach nothing but each other."""
+    """As docs/guides/deploy-hosts.md lists them; nodes reach nothing but each other."""
     given = made({"monitoring": [MONITOR]})["given"]
 
     nodes, balancer = "SecurityGroup-rucket-nodes", "SecurityGroup-rucket-clients"
@@ -210,7 +210,7 @@ def test_an_address_is_associated_before_its_instance_starts() -> None:
 
 
 def test_the_settings_in_the_manual_reach_the_debian_mirror_and_cross_zones() -> None:
-    page = (INFRA.parent / "docs" / "operations" / "deploy-aws.md").read_text()
+    page = (INFRA.parent / "docs" / "guides" / "deploy-aws.md").read_text()
     spans = re.findall(r"`(outgoing: \[.*?\]|cross_zone: \w+)`", page)
     given = made(yaml.safe_load("\n".join(spans)))["given"]
 

@@ -1,4 +1,4 @@
-"""Repairing the log of a data directory. Source: docs/operations/integrity.md."""
+"""Repairing the log of a data directory. Source: docs/guides/jobs.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When a sync is due. Source: docs/consistency.md."""
+"""When a sync is due. Source: docs/reference/consistency.md."""
 
 from __future__ import annotations
 

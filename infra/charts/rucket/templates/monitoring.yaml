@@ -41,7 +41,7 @@ spec:
           annotations:
             summary: StatefulSet {{ $name }} in namespace {{ .Release.Namespace }} has no running pod
             description: All pods are Pending or deleted, or Prometheus does not select the ServiceMonitor.
-            {{ $runbook }}operations/deploy-kubernetes.md#a-lost-node-or-zone
+            {{ $runbook }}guides/deploy-kubernetes.md#a-lost-node-or-zone
 {{- end }}
 {{- end }}
 {{- if .Values.metrics.prometheusRule.enabled }}

@@ -114,7 +114,7 @@ def test_every_runbook_link_names_a_section_that_is_served() -> None:
         link = rule["annotations"]["runbook_url"]
         page, _, anchor = link.removeprefix("http://127.0.0.1:9090/user/").partition("#")
         assert f'id="{anchor}"' in texts[f"manual/{page}"], rule["alert"]
-    assert 'href="cluster.html' in texts["manual/operations/devices.html"]
+    assert 'href="cluster.html' in texts["manual/guides/devices.html"]
 
 
 @pytest.mark.parametrize(("stack", "place"), [("local", {}), ("hosts", {"host": "eu-a"})])

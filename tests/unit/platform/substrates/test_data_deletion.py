@@ -12,7 +12,7 @@ UNRELATED = {"reports/q1.txt", "notes.txt", "keys/id_rsa", "index/home.html", "f
 
 
 def documented_files():
-    manual = (REPOSITORY / "docs/on_disk_format.md").read_text()
+    manual = (REPOSITORY / "docs/internals/on_disk_format.md").read_text()
     tables = manual.partition("## How formats grow")[0]
     paths = re.findall(r"(?m)^\| `([^`]+)`", tables)
     return {re.sub("/$", "/file", path) for path in paths if path != "blobs/"}

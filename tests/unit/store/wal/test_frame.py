@@ -1,4 +1,4 @@
-"""Frames of the log. Source: docs/on_disk_format.md, "The log"."""
+"""Frames of the log. Source: docs/internals/on_disk_format.md, "The log"."""
 
 from __future__ import annotations
 

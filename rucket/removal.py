@@ -3,7 +3,8 @@
 
 Each function handles one reason for a removal and documents why that removal is safe. Data is never
 removed while it is unknown whether a write was committed. `tests/test_blob_removal.py` fails on any
-other call that deletes or replaces blob bytes, and `docs/internals/architecture.md` lists the callers.
+other call that deletes or replaces blob bytes, and `docs/internals/architecture.md` lists the
+callers.
 
 A removal that needs an index check takes two steps, because the index is read on the event loop,
 while blobs are deleted in their device's thread pool. The first step checks a snapshot and returns

@@ -96,7 +96,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "PATCH /_admin/v1/account/users/{name}",
             (
                 "Disables or enables an IAM user, and returns its `arn` and `disabled`. See "
-                "[Disable a user](../guides/iam.md#disable-a-user) for the other permissions that it needs."
+                "[Disable a user](../guides/iam.md#disable-a-user) for the other "
+                "permissions that it needs."
             ),
             UserStatus,
         ),
@@ -211,7 +212,10 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "GET /_admin/v1/buckets/{name}/quota",
-            "Returns the bucket's [quota](../guides/buckets.md#bucket-quotas) and usage. A limit that is not set is null.",
+            (
+                "Returns the bucket's [quota](../guides/buckets.md#bucket-quotas) and "
+                "usage. A limit that is not set is null."
+            ),
             None,
         ),
         (
@@ -271,13 +275,17 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "GET /_admin/v1/master-keys",
-            "Returns the [state and usage](../guides/encryption.md#key-states) of all master `keys`.",
+            (
+                "Returns the [state and usage](../guides/encryption.md#key-states) of all "
+                "master `keys`."
+            ),
             None,
         ),
         (
             "GET /_admin/v1/jobs",
             (
-                "Returns the [background jobs](../guides/jobs.md) of all `nodes`, and the jobs that are "
+                "Returns the [background jobs](../guides/jobs.md) of all `nodes`, and "
+                "the jobs that are "
                 "`paused`."
             ),
             None,
@@ -289,7 +297,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "POST /_admin/v1/sessions/revoke",
             (
-                "[Revokes sessions](../guides/single-sign-on.md#revoke-sessions). Set exactly one field. "
+                "[Revokes sessions](../guides/single-sign-on.md#revoke-sessions). Set "
+                "exactly one field. "
                 "As an exception, you can combine `issuer` with `subject`."
             ),
             sessions.Revocation,
@@ -327,7 +336,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "POST /_cluster/nodes/{name}/maintenance",
             (
-                "Starts a [maintenance window](../guides/cluster.md#when-a-node-stays-down) and returns its "
+                "Starts a [maintenance "
+                "window](../guides/cluster.md#when-a-node-stays-down) and returns its "
                 "end time. A duration of 0 ends the window."
             ),
             api._Maintenance,
@@ -353,7 +363,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_cluster/ok-to-stop",
             (
                 "Checks whether the nodes in `?nodes=a,b` can be [stopped "
-                "safely](../guides/cluster.md#checking-before-you-stop-or-erase-nodes). Returns `is_safe`, "
+                "safely](../guides/cluster.md#checking-before-you-stop-or-erase-nodes). "
+                "Returns `is_safe`, "
                 "the `reasons`, and a sample of the `objects` at risk. The HTTP status is 200 "
                 "whether or not it is safe to stop the nodes."
             ),
@@ -370,7 +381,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_cluster/lost-objects",
             (
-                "Returns a page of [unreadable `objects`](../guides/disaster-recovery.md#lost-objects). To "
+                "Returns a page of [unreadable "
+                "`objects`](../guides/disaster-recovery.md#lost-objects). To "
                 "get the next page, pass the value of `next` as the query parameter `after`."
             ),
             None,
@@ -389,7 +401,10 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ("GET /_geo/status", "Returns the state of replication to each other region.", None),
         (
             "POST /_geo/verify",
-            "Starts a [comparison](../guides/regions.md#comparing-and-repairing-regions) with all regions and returns a `token`.",
+            (
+                "Starts a "
+                "[comparison](../guides/regions.md#comparing-and-repairing-regions) with all regions and returns a `token`."
+            ),
             None,
         ),
         (
@@ -426,7 +441,10 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "GET /_geo/buckets/{name}",
-            "Returns the bucket's [multi-region settings](../guides/regions.md#per-bucket-settings).",
+            (
+                "Returns the bucket's [multi-region "
+                "settings](../guides/regions.md#per-bucket-settings)."
+            ),
             None,
         ),
         (

@@ -21,8 +21,8 @@ _HEAD: Final = """\
 Every node serves these metrics at `/metrics` in the Prometheus text format. The default port is one
 above the S3 port, and you can change it in the [settings](settings.md#metrics). Counters are
 reset when the server restarts. A distribution is a Prometheus histogram, so its series have the
-suffixes `_bucket`, `_sum` and `_count`. The [alerts and dashboards](../guides/monitoring.md) are based on
-these metrics.
+suffixes `_bucket`, `_sum` and `_count`. The [alerts and dashboards](../guides/monitoring.md) are
+based on these metrics.
 
 | Metric | Labels | Type | Description |
 |---|---|---|---|

@@ -68,7 +68,8 @@ class WalSettings(Section):
 
 class SyncSettings(Section):
     """``[storage.sync]``. The gateways use `data`, the node process uses `metadata`, and both use
-    the remaining settings. docs/reference/consistency.md describes the data that each strategy can lose.
+    the remaining settings. docs/reference/consistency.md describes the data that each strategy can
+    lose.
 
     Attributes:
         data: when blobs are synced. ``always`` syncs before the response is sent.

@@ -1,8 +1,8 @@
 """Large writes that bypass the page cache (O_DIRECT).
 
 Copying large bodies into the page cache took 40% of the gateways' CPU time during multipart uploads
-(docs/internals/decisions/0006-io-path.md). The cost of direct I/O is that the first read must go to the
-device. Like buffered writes, direct writes are not durable until the file is synced.
+(docs/internals/decisions/0006-io-path.md). The cost of direct I/O is that the first read must go to
+the device. Like buffered writes, direct writes are not durable until the file is synced.
 
 ::
 

@@ -3,8 +3,9 @@
 Records are frozen `msgspec` structs, not dataclasses, because the struct defines the encoding: a
 MessagePack array in field order. New fields must be appended at the end and must have a default.
 Readers skip unknown fields and use defaults for fields that an older writer omitted. Changing the
-meaning of a field requires a new row format_version (`rucket.state.rows`). `docs/internals/on_disk_format.md`
-lists the records, and `tests/golden/` contains their encoded bytes.
+meaning of a field requires a new row format_version (`rucket.state.rows`).
+`docs/internals/on_disk_format.md` lists the records, and `tests/golden/` contains their encoded
+bytes.
 
 Times are HLC timestamps stored as u64 (`rucket.model.hlc`). S3's Last-Modified is the physical part
 of the timestamp.

@@ -3,8 +3,8 @@
 The group depends only on the bucket and the key. It is stored with the object because it is part of
 the released format. Clusters do not use it, because they place data by blob ID. The group is
 ``BLAKE2b(bucket id as u64, big-endian, then the key as UTF-8; 8 bytes)`` as a big-endian number,
-modulo the number of groups. docs/internals/decisions/0003-placement-groups.md explains why Rucket does not
-use SipHash-1-3.
+modulo the number of groups. docs/internals/decisions/0003-placement-groups.md explains why Rucket
+does not use SipHash-1-3.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The bytes of every format: what is written now, and what released versions wrote.
 
 A test of `released/` that fails means that data of users can't be read any more, or is read as
-something else. `docs/internals/on_disk_format.md` says how formats grow. Where one has grown, its file in
-`files/` is removed; `python -m tests.golden.write` adds what is missing there. What is in
+something else. `docs/internals/on_disk_format.md` says how formats grow. Where one has grown, its
+file in `files/` is removed; `python -m tests.golden.write` adds what is missing there. What is in
 `released/` stays.
 """
 

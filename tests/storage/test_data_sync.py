@@ -3,7 +3,8 @@
 The log is synced before every answer here, so that it names blobs that a cut may have damaged. At
 every cut: a body that was answered before the window is there; one within it is there, or what is
 left of it is found out; nothing else is ever read; and the store goes on, compaction included. Each
-sync is left out in turn, and that is caught. Source: docs/reference/consistency.md, `storage.sync.data`.
+sync is left out in turn, and that is caught. Source: docs/reference/consistency.md,
+`storage.sync.data`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 caught by the power cuts.
 
 Every sync that the log, the blobs and the checkpoints call is left out in turn; the calls are found
-in the source, so that a new one is here by itself. The orderings are those of docs/internals/architecture.md.
+in the source, so that a new one is here by itself. The orderings are those of
+docs/internals/architecture.md.
 
 One mutant survives: omitting ``sync_data`` in `SegmentFiles._create_spare`. No power cut can detect
 it, because `activate_spare` writes the header and syncs the whole file before it renames the file.

@@ -1,4 +1,5 @@
-"""What a power cut may take where answers don't wait for the sync. Source: docs/reference/consistency.md.
+"""What a power cut may take where answers don't wait for the sync. Source:
+docs/reference/consistency.md.
 
 `test_power_cuts` shows, for every moment, that nothing which was synced is lost, and that a killed
 process loses nothing. Here: that what isn't synced stays within the window, and that what is lost

@@ -1,7 +1,7 @@
 """Converts the `rucket:topology` object of a Pulumi stack file to a validated topology.
 
-docs/reference/stack-file.md describes the fields. This module applies the defaults that depend on other
-fields, merges settings, and reads the PEM files that `tls` refers to.
+docs/reference/stack-file.md describes the fields. This module applies the defaults that depend on
+other fields, merges settings, and reads the PEM files that `tls` refers to.
 """
 
 from __future__ import annotations

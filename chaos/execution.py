@@ -187,6 +187,8 @@ def _run_and_evaluate(
         _sleep_until(clients, max(event.end_s for event in events) + fault_free_s)
         stage.check()
     clients.check()
+    # The charts omit the final reads, because the pause before them would look like an outage.
+    attempts = tuple(clients.records.attempts)
 
     def is_responding() -> bool:
         with suppress(ClientError, BotoCoreError):
@@ -216,7 +218,6 @@ def _run_and_evaluate(
         )
     verdicts = (*evaluate(scenario, clients.records, events), *redundancy)
     logs = {} if all(verdict.passed for verdict in verdicts) else _node_logs(scenario, stage)
-    attempts = tuple(clients.records.attempts)
     load_per_core = os.getloadavg()[0] / (os.cpu_count() or 1)
     return RunResult(
         scenario,

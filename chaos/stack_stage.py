@@ -45,7 +45,6 @@ def drill_stage(scenario: Scenario, region: StackRegion) -> Iterator[Stage]:
         ChaosError: The stack was unhealthy, so a fault could have caused a real outage.
         FaultError: The region could not be prepared or restored.
     """
-    assert region.breakable is not None, "the drill's prerequisites were checked earlier"
     if Requirement.DEPLOYMENT not in scenario.needs:
         region = replace(region, peers=())
     if Requirement.FRONT not in scenario.needs:
@@ -56,6 +55,7 @@ def drill_stage(scenario: Scenario, region: StackRegion) -> Iterator[Stage]:
     if region.peers:
         checked = replace(checked, endpoints=tuple(target.endpoint for target in targets))
     _await_health(region)
+    assert region.breakable is not None, "the drill's prerequisites were checked earlier"
     with guarded(region.breakable, command("up", region.stack)) as guard:
         if any(isinstance(planned.fault, PartitionRegion) for planned in scenario.faults):
             guard.run("prepare_partition")

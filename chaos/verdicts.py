@@ -212,19 +212,31 @@ def _check_listings(
 
 
 def _check_monotonic_reads(records: ClientRecords) -> Verdict:
-    """Check that once a read has returned a version, no later read returns an older version."""
+    """Check that once a read has returned a version, no later read returns an older version.
+
+    A store may timestamp a write when it starts, so concurrent writes can commit in any order.
+    """
+    operations = records.history.operations
+    writes = {one.values: one for one in operations if one.kind is not Kind.READ}
+    write_seen_by = {
+        (one.key, one.started_s): writes.get(one.values)
+        for one in operations
+        if one.kind is Kind.READ
+    }
     problems = []
     count = 0
     for key, reads in records.modified_s.items():
-        newest_s = -math.inf
+        newest = (0.0, 0.0, -math.inf)
         by_end = sorted(reads, key=lambda read: read[1])
         ended = 0
         for started_s, _, modified_s in sorted(reads):
             while ended < len(by_end) and by_end[ended][1] < started_s:
-                newest_s = max(newest_s, by_end[ended][2])
+                newest = max(newest, by_end[ended], key=lambda read: read[2])
                 ended += 1
             count += 1
-            if modified_s < newest_s:
+            newest_started_s, newest_ended_s, newest_s = newest
+            first, second = (write_seen_by.get((key, s)) for s in (newest_started_s, started_s))
+            if modified_s < newest_s and not _are_concurrent(first, second, newest_ended_s):
                 problems.append(
                     f"stale read of {key} at {started_s:.3f} s: the returned version is "
                     f"{newest_s - modified_s:.0f} s older than a version that had already been "
@@ -235,6 +247,12 @@ def _check_monotonic_reads(records: ClientRecords) -> Verdict:
         problems,
         f"{count} reads were checked for Last-Modified times that go backwards",
     )
+
+
+def _are_concurrent(first: Operation | None, second: Operation | None, first_seen_s: float) -> bool:
+    if first is None or second is None or first is second:
+        return False
+    return first.started_s < second.ended_s and second.started_s < min(first.ended_s, first_seen_s)
 
 
 def _check_versions(records: ClientRecords) -> Verdict:
@@ -465,6 +483,12 @@ def _check_recovery(scenario: Scenario, records: ClientRecords, events: Sequence
             f"requests were still failing {slowest_s:.1f} s after the fault, but the limit is "
             f"{limit_s:.0f} s"
         )
+    elif not any(
+        attempt.name == "PutObject" and not attempt.error
+        for attempt in records.attempts
+        if attempt.ended_s >= ordered[-1].repair_start_s
+    ):
+        problems.append("no write succeeded after the last fault")
     return verdict_of(
         "recovery", problems, "never" if slowest_s == math.inf else f"{slowest_s:.1f} s"
     )

@@ -23,9 +23,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 PACKAGES: Final = {
+    "garage": "garage=2.2.0",
     "mc": "minio-client=2025.08.13.08.35.41",
     "minio": "minio-server=2025.01.20.14.49.07",
     "rclone": "rclone=1.73.3",
+    "weed": "seaweedfs=4.18",
 }
 INSTALL_TIMEOUT_S: Final = 300
 COMMAND_TIMEOUT_S: Final = 120
@@ -38,8 +40,8 @@ def find_program(name: str) -> Path:
 
     Outside CI, the test is skipped if neither the program nor micromamba is available.
     """
-    found = shutil.which(name)
-    # Midnight Commander is also called mc. The pinned rclone is always used.
+    found = shutil.which(name) if name in {"mc", "minio"} else None
+    # Midnight Commander is also called mc. Other programs always have the pinned version.
     if found and b"MinIO" in subprocess.check_output([found, "--version"]):
         return Path(found)
     prefix = cache_directory() / f"{PACKAGES[name].replace('=', '-')}-{release_platform()}"

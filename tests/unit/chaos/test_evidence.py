@@ -40,6 +40,22 @@ def test_the_time_between_faults_does_not_count_as_a_fault():
     assert observed == "100.0% without faults, 0.0% during faults"
 
 
+@pytest.mark.parametrize(("slow_start_s", "is_valid"), [(0, True), (4, False)])
+def test_only_concurrent_writes_may_commit_out_of_timestamp_order(slow_start_s, is_valid):
+    records = ClientRecords(modified_s={"k/00": [(2, 3, 101), (6, 7, 100)]})
+    for value, started_s, ended_s in (("fast", 1, 2), ("slow", slow_start_s, 6)):
+        write = records.history.start(value, "k/00", Kind.WRITE, value, started_s)
+        write.ended_s, write.outcome = ended_s, OperationOutcome.DONE
+        records.history.read("reader", "k/00", (value,), ended_s, ended_s + 1)
+    assert verdicts(records)["monotone versions"].passed is is_valid
+
+
+def test_a_server_that_stays_read_only_has_not_recovered():
+    attempts = [Attempt("PutObject", second, second + 1, "ReadOnly") for second in range(12, 20)]
+    attempts.append(Attempt("GetObject", 21, 22))
+    assert not verdicts(ClientRecords(attempts=attempts))["recovery"].passed
+
+
 def test_checks_without_observations_fail():
     records = ClientRecords()
     assert not verdicts(records)["listings"].passed

@@ -80,7 +80,7 @@ def test_an_empty_selection_is_refused(tmp_path, capsys):
     ],
 )
 def test_only_a_refusal_counts_as_not_supported(detail, category):
-    assert Result("f::t", Outcome.FAILED, 0, cause_of(detail)).category == category
+    assert Result("f::t", Outcome.FAILED, 0, cause_of(detail), detail).category == category
 
 
 def test_a_server_is_not_wrong_where_the_suite_contradicts_aws():

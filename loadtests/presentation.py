@@ -187,7 +187,7 @@ def _search(search: RateSearch) -> Section:
         for name, is_failure in (("passed", False), ("failed", True))
     ]
     series.append(
-        Series("target", (0, max(trial.rate for trial in trials)), (search.latency_ms,) * 2)
+        Series("target", (0, 1.05 * max(trial.rate for trial in trials)), (search.latency_ms,) * 2)
     )
     chart = Chart(
         "Latency by rate", "operations per second", label, tuple(series), is_y_logarithmic=True

@@ -37,7 +37,8 @@ def test_users_of_each_kind_find_every_byte_as_they_wrote_it(tmp_path: Path, pro
     limits.write_text(LIMITS)
     report = tmp_path / "report"
     workers = "2" if profile == "small" else "1"
-    shape = ("--concurrency", "4", "--duration-s", "4", "--workers", workers)
+    duration_s = "12" if profile == "multipart" else "4"
+    shape = ("--concurrency", "4", "--duration-s", duration_s, "--workers", workers)
     ended = loadtests(
         *("run", profile, *shape, "--thresholds", str(limits), "--report", str(report))
     )

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket_platform.reports.content import Cell
 
 NODE_COUNT = 6
-ROUNDS = Rounds(3, 2.5, 0.5)
+ROUNDS = Rounds(3, 2.5, 1)
 STORED_FACTOR = 1.5
 PUT_BYTES_PER_ROUND = 1024 * MIB
 LARGE_GETS = GetObjects(16 * MIB, connection_count=4, large_pool_bytes=224 * MIB)

@@ -62,8 +62,8 @@ def _details(summaries: Sequence[Summary], ratios: Sequence[Ratio]) -> Table:
             "MiB/s": row.mib_per_second,
             "p50 ms": row.p50_ms,
             "p99 ms": row.p99_ms,
-            "server CPU µs": row.server_cpu_us_per_unit,
-            "client CPU µs": row.client_cpu_us_per_unit,
+            "CPU µs": row.server_cpu_us_per_unit,
+            "client µs": row.client_cpu_us_per_unit,
             "PSS MiB": row.server_pss_mib,
         }
         for row in summaries

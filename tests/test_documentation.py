@@ -19,6 +19,7 @@ from docs.generators import metrics_page, reference_pages, settings_page
 from rucket.cli.main import app
 from rucket.config.sources import _KNOWN_KEYS, load_settings
 from rucket.wire.admin.api import AdminApi
+from rucket_platform.proxy.rules import read_rules
 from rucket_platform.settings_file.stack_config import read_topology
 from tests.support import manual_commands
 from tests.support.makefile import make_targets
@@ -170,6 +171,8 @@ def test_settings_that_pages_name_exist() -> None:
 def test_metrics_that_pages_name_exist() -> None:
     """`a_{b,c}_d` stands for two metrics, `a{b,c}` for one with two labels."""
     source = "".join(_tracked("rucket/observe/*.py").values())
+    # The pytest fixtures have the same prefix as the metrics.
+    source += (_ROOT / "platform/rucket_platform/fixtures/plugin.py").read_text()
     named = set()
     for page, text in _PAGES.items():
         pattern = r"\b(rucket_(?!platform)[a-z_]+)(?:\{([a-z_,]+)\}(\w*))?"
@@ -188,7 +191,10 @@ def test_configurations_that_a_page_shows_are_valid(page: str, tmp_path: Path) -
         if language == "toml" and "[[users]]" not in text:  # those are accounts for a proof kit
             file.write_text(text)
 
-            load_settings(file, {})
+            if "[[rule]]" in text:
+                read_rules(file)
+            else:
+                load_settings(file, {})
 
 
 def test_topologies_that_pages_show_are_valid() -> None:

@@ -403,7 +403,9 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "POST /_geo/verify",
             (
                 "Starts a "
-                "[comparison](../guides/regions.md#comparing-and-repairing-regions) with all regions and returns a `token`."
+                "[comparison]"
+                "(../guides/regions.md#comparing-and-repairing-regions) "
+                "with all regions and returns a `token`."
             ),
             None,
         ),

@@ -26,7 +26,8 @@ _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
 _TEMPORARY = ".rucket-tmp-*"
 # These patterns follow the directory layout in docs/internals/on_disk_format.md. An identity file
-comes last, # so that an interrupted deletion can be repeated. _DEVICE_ENTRIES = (
+# comes last, so that an interrupted deletion can be repeated.
+_DEVICE_ENTRIES = (
     *(_TEMPORARY, "files", "foreign", "packed", "quarantine", "probe", "restoring"),
     "device.json",
 )

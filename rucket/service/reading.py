@@ -22,6 +22,7 @@ import msgspec
 from rucket.model.errors import CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.ports.disk import Buffer
+from rucket.service.blob_span import BlobSpan
 from rucket.service.blocking_work import BlockingWork, clean_up
 from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
@@ -54,34 +55,6 @@ class ByteSpan(msgspec.Struct, frozen=True):
     def end(self) -> int:
         """The offset of the first byte after the range."""
         return self.offset + self.size_bytes
-
-
-class PieceOpener(Protocol):
-    """Decrypts pieces of a blob."""
-
-    def open(self, offset: int, sealed: Piece) -> Piece:
-        """Decrypts a piece that was read at blob `offset`, and returns the requested bytes.
-
-        Raises:
-            CorruptionError: The data fails authentication.
-        """
-        ...
-
-
-class BlobSpan(msgspec.Struct, frozen=True):
-    """A byte range of a blob, with an optional `opener` that decrypts it.
-
-    Attributes:
-        extent_end: Where the object's data ends in the blob. This is usually the blob's size.
-        chunk_size_bytes: The unit in which `opener` decrypts.
-    """
-
-    blob_id: BlobId
-    offset: int
-    size_bytes: int
-    opener: PieceOpener | None = None
-    extent_end: int = 0
-    chunk_size_bytes: int = 1
 
 
 class ContentOpener(Protocol):

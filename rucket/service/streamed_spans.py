@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.disk import Buffer
-    from rucket.service.reading import BlobSpan
+    from rucket.service.blob_span import BlobSpan
 
 
 class StreamedSpans:

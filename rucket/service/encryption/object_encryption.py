@@ -20,9 +20,10 @@ from rucket.model.errors import (
     KMSNotFoundException,
 )
 from rucket.model.names import BlobId
+from rucket.service.blob_span import BlobSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import MasterKey, new_data_key
-from rucket.service.reading import BlobSpan, ByteSpan
+from rucket.service.reading import ByteSpan
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -17,7 +17,7 @@ from rucket.model.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
 from rucket.ports.blob_streams import BlobRange
 from rucket.ports.tasks import for_each_concurrently
-from rucket.service.reading import BlobSpan
+from rucket.service.blob_span import BlobSpan
 from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import TransferMemory
 from rucket.wire.internode import link_server

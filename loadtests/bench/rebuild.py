@@ -150,7 +150,9 @@ def measure(options: argparse.Namespace, folder: Path) -> Result:
     rows: list[Row] = []
     for deployment in deployments(options, folder):
         with deployment:
-            rows += measure_store(deployment, options)
+            for row in measure_store(deployment, options):
+                log(f"{row['Store']}: {row['MiB/s']:.1f} MiB/s with {row['Clients']} clients")
+                rows.append(row)
     title = f"{options.mib:,} MiB in objects of {options.object_mib} MiB"
     return Result("Rebuilding a disk", [table_of(title, rows)])
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.jobs.governor import Governor
     from rucket.ports.clock import Clock
     from rucket.ports.threads import Threads
@@ -80,7 +82,7 @@ class Pacer:
         throttle: Throttle | None = None,
         governor: Governor | None = None,
     ) -> None:
-        self._now_s = (lambda: 0.0) if clock is None else clock.monotonic_s
+        self._now_s: Callable[[], float] = (lambda: 0.0) if clock is None else clock.monotonic_s
         self._bytes_per_s_max = bytes_per_s_max
         self._throttle = throttle
         self._governor = None if bytes_per_s_max else governor

@@ -167,6 +167,7 @@ class ReplicaRepairer:
         self._at_risk: set[BlobId] = set()
         self._unlisted: UnlistedBytes | None = None
         self._rate = RecentRate()
+        self._earlier_writes_due_s = ports.clock.monotonic_s() + IN_FLIGHT_GRACE_MS / 1000
         self._reported_s = float("-inf")
         self._untried: dict[BlobId, None] = {}
         self._unopened: list[BlobId] = []
@@ -325,7 +326,12 @@ class ReplicaRepairer:
         if self._ports.clock.monotonic_s() - self._reported_s >= _REPORT_INTERVAL_S:
             self._report_missing()
 
+    def _awaits_earlier_writes(self) -> bool:
+        """Returns whether a blob that was written before this process started is unchecked."""
+        return bool(self._pending) and self._pending[0].due_s < self._earlier_writes_due_s
+
     def _progress(self, *, is_counted: bool) -> RepairProgress:
+        is_counted = is_counted and not self._awaits_earlier_writes()
         unlisted_bytes = 0 if is_counted else None
         if self._unlisted is not None:
             unlisted_bytes = self._unlisted.size_bytes
@@ -553,7 +559,10 @@ class ReplicaRepairer:
         return [list(self._untried)] if is_short else list(levels.values())
 
     def _needs_new_pass(self) -> bool:
-        """Returns whether the placement has changed, or the index has caught up, in this pass."""
+        """Returns whether the placement has changed, or more blobs can now be listed."""
+        may_list = self._was_current and self._unlisted is None and self._awaits_earlier_writes()
+        if may_list and self._ports.clock.monotonic_s() >= self._earlier_writes_due_s:
+            return True
         has_caught_up = not self._was_current and self._ports.is_current()
         return has_caught_up or self._comparison.map is not self._ports.members.map
 

@@ -159,6 +159,19 @@ def test_the_remaining_bytes_are_unknown_only_until_the_index_has_caught_up(node
     assert node.progress.remaining_bytes > 0
 
 
+def test_writes_from_just_before_a_restart_are_not_reported_as_repaired(node):
+    node.run()
+    (fragment,) = lose_fragments(node, 1).values()
+    node.clock.now_ms += 1000
+    node.repairer = node.start()
+
+    node.run(later_s=0)
+    assert node.progress.remaining_bytes is None
+
+    node.run()
+    assert (node.progress.remaining_bytes, node.fetched_bytes) == (0, [len(fragment)])
+
+
 def test_the_rate_starts_with_the_first_progress_and_expires_without_progress():
     rate = RecentRate()
     totals = [(0, 0), (50, 0), (52, 200), (54, 200), (55 + RATE_WINDOW_S, 200)]

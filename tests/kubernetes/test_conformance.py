@@ -26,7 +26,7 @@ _KNOWN_FAILURES: Final = REPOSITORY / "conformance" / "expectations" / "d1.toml"
 def test_the_gate_is_open_for_a_stack_that_has_what_the_suite_needs(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    """Each 8th test, as in CI; docs/guides/kits.md lists the needs."""
+    """Each 8th test, as in CI; docs/guides/conformance.md lists the needs."""
     cluster.add_storage_class(_NAME, volumes_per_node=1, size_bytes=VOLUME_BYTES)
     _create_keys()
     kms_keys = {"secretKeyRef": {"name": "keys", "key": "kms_keys"}}

@@ -24,7 +24,6 @@ class SeaweedFs(Deployment):
     def __init__(self, folder: Path, *, program: Path, name: str = "SeaweedFS") -> None:
         (home,), ports = create_homes(folder, 1), find_free(LOOPBACK, len(PORT_FLAGS))
         endpoint = Endpoint(name, LOOPBACK, ports[0], "bench", secrets.token_hex(16))
-        # Without an account, ListBuckets and ACLs would name different owners.
         account = {"id": "bench", "displayName": "bench"}
         identity = {
             "name": "bench",

@@ -24,7 +24,7 @@ def program(project):
     ensure_yaml_host(ensure_tools(progress), progress)
     (project.infra / f"Pulumi.{STACK}.yaml").write_text("config: {}\n")
     (page,) = (REPOSITORY / "docs").rglob("deploy.md")
-    return yaml.safe_load(re.search(r"```yaml\n(.*?)```", page.read_text(), re.DOTALL)[1])
+    return yaml.safe_load(re.search(r"```yaml\n(name:.*?)```", page.read_text(), re.DOTALL)[1])
 
 
 def run(project, program, *arguments, expect=0):

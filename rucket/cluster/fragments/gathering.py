@@ -108,7 +108,7 @@ class Gathering:
             self.pending[name] = True
             chosen.append(name)
             if self.is_on_track:
-                break
+                break  # type: ignore[unreachable]  # the property depends on `pending`
         return chosen
 
     def hedge(self, names: Collection[str]) -> None:

@@ -32,6 +32,10 @@ _CLI_HEAD: Final = """\
 
 This page contains the output of `rucket COMMAND --help` for every command. To configure a server,
 see the [settings reference](settings.md).
+
+## Connection options
+
+Commands with `[CONNECTION OPTIONS]` in their usage line also accept these options:
 """
 
 _S3_HEAD: Final = """\
@@ -122,11 +126,32 @@ def _commands(command: Any, name: str, parent: Any = None) -> Iterator[Any]:
                 yield from _commands(subcommand, child, context)
 
 
+def _option_help(context: Any) -> dict[tuple[str, str], Any]:
+    """The visible parameters of a command, keyed by their entries in its help."""
+    parameters = context.command.params
+    return {record: each for each in parameters if (record := each.get_help_record(context))}
+
+
 def _cli_page() -> str:
-    parts = [_CLI_HEAD]
-    for context in _commands(typer.main.get_command(app), "rucket"):
-        level = "##" if len(context.command_path.split()) <= 2 else "###"
-        parts.append(f"{level} {context.command_path}\n\n```text\n{context.get_help()}\n```\n")
+    commands = _commands(typer.main.get_command(app), "rucket")
+    contexts = {context.command_path: context for context in commands}
+    example = contexts["rucket cluster status"]
+    connection = [
+        record
+        for record in _option_help(example)
+        if "--endpoint" in record[0] or "--config" in record[0]
+    ]
+    formatter = example.make_formatter()
+    formatter.write_dl(connection)
+    parts = [_CLI_HEAD, f"```text\n{formatter.getvalue()}```\n"]
+    for name, context in contexts.items():
+        options = _option_help(context)
+        if all(record in options for record in connection):
+            context.command.options_metavar = "[CONNECTION OPTIONS] [OPTIONS]"
+            for record in connection:
+                options[record].hidden = True
+        level = "##" if len(name.split()) <= 2 else "###"
+        parts.append(f"{level} {name}\n\n```text\n{context.get_help()}\n```\n")
     return "\n".join(parts)
 
 

@@ -23,6 +23,7 @@ EXEMPT: Final = {
     # The internet
     "docker pull python:3.11-slim": "takes a registry",
     "apt install prometheus": "takes a mirror of Debian",
+    "rucketctl tools --yaml": "needs a download; test_yaml_program.py calls the same installer",
     # AWS
     "pip install -r requirements.txt": "installs the SDK for AWS, which is large",
     "pulumi plugin install": "downloads the provider for AWS",

@@ -19,8 +19,8 @@ pytestmark = pytest.mark.clients
 def test_every_command_of_the_page_has_the_described_effect(
     provide_client: ProvideClient, tmp_path: Path
 ) -> None:
-    (setup,), group, member, change, operator, (remove,) = blocks("sh", "team.md").values()
-    (add_dana, as_dana), (narrow, simulate, undo), (add_omar, as_omar) = member, change, operator
+    steps = blocks("sh", "permissions.md")["Set up a team"]
+    setup, *group, add_dana, as_dana, narrow, simulate, undo, add_omar, as_omar, remove = steps
     programs = {"aws": provide_client(AWS_CLI), "rucket": [sys.executable, "-m", "rucket"]}
     for name, command in programs.items():
         (tmp_path / name).write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')

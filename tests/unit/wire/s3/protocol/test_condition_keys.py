@@ -57,7 +57,7 @@ _SESSION = Requester(
 
 
 def _documented(heading: str) -> set[str]:
-    section = _PAGE.read_text().partition(f"## {heading}\n")[2].partition("\n## ")[0]
+    section = _PAGE.read_text().partition(f"### {heading}\n")[2].partition("\n### ")[0]
     cells = [line.split("|")[1] for line in section.splitlines() if line.startswith("| `")]
     names = re.findall(r"`((?:aws|s3):[^`]+)`", " ".join(cells))
     return {name.lower().removesuffix("tag_key") for name in names}

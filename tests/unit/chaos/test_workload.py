@@ -66,30 +66,21 @@ def test_a_client_whose_node_is_gone_goes_to_another(silent: str) -> None:
     assert len(clients.records.listings) == 20 - len(failed) >= 18
 
 
-class Forgetful(StubHandler):
-    """A node that makes the object, but whose answer gets lost; then it is there already."""
-
-    def do_PUT(self) -> None:
-        """Fail the first time, and refuse after that."""
-        self.read_body()
-        is_first = not getattr(self.server, "was_asked", False)
-        self.server.was_asked = True  # type: ignore[attr-defined]
-        code = b"ServiceUnavailable" if is_first else b"PreconditionFailed"
-        body = b"<Error><Code>" + code + b"</Code></Error>"
-        self.respond(503 if is_first else 412, body)
-
-
-def test_a_refusal_after_a_retry_leaves_open_whether_the_write_was_done() -> None:
+def test_a_refusal_after_a_retry_leaves_open_whether_the_write_was_done(
+    rucket_bucket, rucket_faults
+):
     """The client's own first try may be what it is refused for; retries are counted."""
-    with StubServer(Forgetful) as server:
-        endpoint = server.url
-        connection = Connection(endpoint, "us-east-1", "key", "secret")
-        load = Load(1, 1, (1,), has_retries=True)
-        clients = Clients(connection, [endpoint], "bucket", load, seed=1)
-        try:
-            clients._clients[0]._write("k/00", Kind.CREATE)
-        finally:
-            clients._clients[0].close()
+    bucket = rucket_bucket
+    rucket_faults.lose_response(operation="PutObject", count=1)
+    connection = Connection(
+        bucket.endpoint, bucket.region, bucket.access_key_id, bucket.secret_access_key
+    )
+    load = Load(1, 1, (1,), has_retries=True)
+    clients = Clients(connection, [bucket.endpoint], bucket.name, load, seed=1)
+    try:
+        clients._clients[0]._write("k/00", Kind.CREATE)
+    finally:
+        clients._clients[0].close()
 
     (attempt,) = clients.records.attempts
     (operation,) = clients.records.history.operations

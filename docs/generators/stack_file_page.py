@@ -30,7 +30,7 @@ config:
 ```
 
 The first line enables completion and validation in editors that use the YAML language server. It
-refers to a copy of [the JSON Schema](stack.schema.json) next to the stack file. The schema checks
+refers to a copy of [the JSON Schema](../stack.schema.json) next to the stack file. The schema checks
 keys and types. Rules between fields, such as unique ports, are checked when you preview or deploy.
 
 - An unknown key is an error. A key without a value uses its default, except for `devices`.

@@ -16,6 +16,8 @@ import yaml
 from typer.core import TyperGroup
 
 from docs.generators import metrics_page, reference_pages, settings_page
+from loadtests.thresholds import read_thresholds
+from loadtests.workload_file import load_workload
 from rucket.cli.main import app
 from rucket.config.sources import _KNOWN_KEYS, load_settings
 from rucket.wire.admin.api import AdminApi
@@ -193,6 +195,10 @@ def test_configurations_that_a_page_shows_are_valid(page: str, tmp_path: Path) -
 
             if "[[rule]]" in text:
                 read_rules(file)
+            elif "[mix]" in text:
+                load_workload(str(file), {})
+            elif "[total]" in text:
+                read_thresholds(file)
             else:
                 load_settings(file, {})
 

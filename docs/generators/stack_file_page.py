@@ -30,8 +30,9 @@ config:
 ```
 
 The first line enables completion and validation in editors that use the YAML language server. It
-refers to a copy of [the JSON Schema](../stack.schema.json) next to the stack file. The schema checks
-keys and types. Rules between fields, such as unique ports, are checked when you preview or deploy.
+refers to a copy of [the JSON Schema](../stack.schema.json) next to the stack file. The schema
+checks keys and types. Rules between fields, such as unique ports, are checked when you preview or
+deploy.
 
 - An unknown key is an error. A key without a value uses its default, except for `devices`.
 - Names of regions, nodes and hosts consist of 1 to 40 lowercase letters, digits and hyphens.

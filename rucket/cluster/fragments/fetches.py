@@ -96,7 +96,7 @@ class Fetch(ABC):
         elif outcome.piece is not None or offset == header_offset:
             self._add(name, offset, outcome)
         elif not gathering.is_complete:
-            # The node runs an earlier release, so only the piece's header identifies the fragment.
+            # The node has not labeled the data, so only the header identifies the fragment.
             self._request(name, header_offset)
         if self.on_change is not None and (gathering.is_complete or not gathering.is_on_track):
             self.on_change()

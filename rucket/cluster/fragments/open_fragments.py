@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from typing_extensions import override
 
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Coder, Profile, coder_for
 from rucket.model.errors import (
+    CorruptionError,
     DeviceHungError,
     DeviceUnavailableError,
     OperatingError,
@@ -83,6 +84,14 @@ def open_fragment(local: Blobs, blob_id: BlobId) -> OpenFragment:
     except BaseException:
         reader.close()
         raise
+
+
+def _read_unlabeled(local: Blobs, blob_id: BlobId, offset: int, size_bytes: int) -> StoredBytes:
+    """Reads a fragment whose last header is damaged. The other pieces have their own headers."""
+    with closing(local.open(blob_id)) as reader:
+        size_bytes = min(size_bytes, reader.size_bytes - offset)
+        data = reader.read(offset, size_bytes) if size_bytes > 0 else b""
+        return StoredBytes(reader.size_bytes, data)
 
 
 class _Read(NamedTuple):
@@ -172,7 +181,10 @@ class OpenFragments(FragmentSource):
                     return fragment.read(offset, size_bytes)
                 damaged, fragment = fragment, None  # Repair may have replaced the file.
                 damaged.reader.close()
-            fragment = open_fragment(self._local, blob_id)
+            try:
+                fragment = open_fragment(self._local, blob_id)
+            except CorruptionError:
+                return _read_unlabeled(self._local, blob_id, offset, size_bytes)
             return fragment.read(offset, size_bytes)
 
         try:

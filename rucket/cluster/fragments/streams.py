@@ -147,11 +147,14 @@ class _Stream(BlobStream):
         if self._parts is not None:
             self._parts = None
             self._drop_first()
+        is_read_ahead = bool(self._fetches)
         self._fill_window()
         fetch = self._fetches[0]
         if await self._complete(fetch):
             self._shared.record_locations(fetch.blob.nodes)
             self._parts = fetch.take()
+        elif is_read_ahead:
+            pass  # The nodes may have recovered since the requests failed, so try again.
         elif fetch.buffer_bytes > fetch.blob.coder.stripe_size_bytes:
             # Fragments that are damaged in different stripes can still provide each stripe.
             self._run_stripes = 1

@@ -156,6 +156,37 @@ def test_fragments_that_are_damaged_in_different_stripes_are_readable(world):
     assert read_in_a_thread(world, whole) == data
 
 
+def test_damage_in_the_last_header_leaves_the_other_stripes_of_a_fragment_usable(world):
+    whole, data = store(world, 5)
+    for node, stripe in zip(world.remote_holders(whole.blob_id), (4, 4, 0, 0), strict=False):
+        node.damaged_offset = stripe * world.coder.full_piece_size_bytes
+
+    assert world.run(world.read(whole)) == data
+    for offset in range(10, len(data), STRIPE_BYTES // 4):
+        found = world.run(world.read(whole._replace(offset=offset, size_bytes=200)))
+        assert found == data[offset : offset + 200]
+
+
+@pytest.mark.parametrize("stripe_count", [1, 4])
+def test_an_outage_that_ends_before_the_client_needs_the_data_is_harmless(world, stripe_count):
+    parts, contents = zip(*(store(world, stripe_count) for _ in range(24)), strict=True)
+    data = bytearray()
+
+    async def read_with_an_outage():
+        with closing(world.streams.open(parts)) as stream:
+            while len(data) < sum(map(len, contents)):
+                # The first part is consumed, so this call starts to read further ahead.
+                is_outage = len(data) == len(contents[0])
+                for node in world.members.peers:
+                    node.is_unreachable = is_outage
+                data.extend(await stream.read())
+                await world.tasks.sleep(0.05)
+
+    world.run(read_with_an_outage())
+
+    assert data == b"".join(contents)
+
+
 def read_in_a_thread(world, whole):
     reader = open_coded(whole.blob_id, world.coder, world.local, world.members.peers, world.budget)
     with closing(reader):

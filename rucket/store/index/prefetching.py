@@ -12,7 +12,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import OperatingError
 from rucket.ports.tasks import for_each_concurrently
 from rucket.state.dry_run import dry_run
 
@@ -84,7 +83,9 @@ class RowPrefetcher:
     def _read_rows(self, entries: Sequence[LogEntry], known: KnownRows) -> int:
         """Makes the dry runs, and returns the number of blocks that they read from the disk."""
         before = self._disk_read_count()
-        with suppress(OperatingError):  # If the error matters, applying the batch reports it.
+        # A dry run does not see the earlier commands of its batch, so it may violate the
+        # assumptions of a rule. If an error matters, applying the batch reports it.
+        with suppress(Exception):
             self._read(partial(_dry_run_all, entries, known))
         return self._disk_read_count() - before
 

@@ -87,14 +87,23 @@ def test_prefetching_lasts_only_while_many_commands_read_from_the_disk(page_coun
     assert not prefetcher.should_prefetch(100)
 
 
-async def test_disk_waits_overlap_and_a_failed_prefetch_does_not_fail_the_write(tmp_path, index):
+@pytest.mark.parametrize(
+    "error",
+    [
+        CorruptionError("the index", "a row that no command needs is damaged"),
+        AssertionError("a rule expects a row that an earlier command of the batch creates"),
+    ],
+)
+async def test_disk_waits_overlap_and_a_failed_prefetch_does_not_fail_the_write(
+    tmp_path, index, error
+):
     all_reading = threading.Barrier(4, timeout=30)
     visible_rows = []
 
     def read(_find):
         if all_reading.wait() == 0:
             visible_rows.append(object_rows(index))
-        raise CorruptionError("the index", "a row that no command needs is damaged")
+        raise error
 
     clock = SystemClock()
     with (
@@ -108,7 +117,10 @@ async def test_disk_waits_overlap_and_a_failed_prefetch_does_not_fail_the_write(
         store.recover()
         running = asyncio.ensure_future(store.run())
         await store.commit(BUCKET)
-        outcomes = await asyncio.gather(*(store.commit(put(n, str(n))) for n in range(1, 5)))
+        writes = asyncio.gather(*(store.commit(put(n, str(n))) for n in range(1, 5)))
+        await asyncio.wait([writes, running], return_when=asyncio.FIRST_COMPLETED)
+        assert not running.done(), running.exception()
+        outcomes = await writes
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

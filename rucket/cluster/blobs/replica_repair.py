@@ -317,10 +317,15 @@ class ReplicaRepairer:
         size_bytes = sum(each.size_bytes for each in self._missing.values())
         is_counted = self._has_compared_all and self._has_read_log
         is_counted = is_counted and not self._has_dropped and len(self._missing) < MISSING_MAX
+        is_counted = is_counted and (bool(self._missing) or not self._has_new_losses())
         placement = self._comparison.map.fingerprint if is_counted else None
         self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
         self._reported_s = self._ports.clock.monotonic_s()
         self._ports.observer.progressed(self._progress(is_counted=is_counted))
+
+    def _has_new_losses(self) -> bool:
+        """Returns whether a file or a device was lost after the current pass had started."""
+        return bool(self._removed) or self._lost_devices != self._ports.local.lost_devices()
 
     def _report_if_due(self) -> None:
         if self._ports.clock.monotonic_s() - self._reported_s >= _REPORT_INTERVAL_S:

@@ -34,11 +34,13 @@ class RepairForecast(msgspec.Struct, frozen=True):
 def forecast_repair(context: ServiceContext, progress: RepairProgress) -> RepairForecast:
     """Returns the forecast. The time is unknown while repair is paused or makes no progress."""
     remaining_bytes, rate = progress.remaining_bytes, progress.bytes_per_s
-    if not remaining_bytes:
-        return RepairForecast(remaining_bytes, remaining_s=remaining_bytes)
+    if remaining_bytes is None:
+        return RepairForecast()
     is_stale = context.clock.wall_ms() - progress.measured_ms > RATE_AGE_MS_MAX
     with context.index.snapshot() as snapshot:
         is_paused = JobName.REPAIR in read_job_controls(snapshot).paused
+    if remaining_bytes == 0:  # A paused job does not notice new losses.
+        return RepairForecast() if is_paused else RepairForecast(0, remaining_s=0)
     if not rate or is_stale or is_paused:
         return RepairForecast(remaining_bytes)
     return RepairForecast(remaining_bytes, rate, math.ceil(remaining_bytes / rate))

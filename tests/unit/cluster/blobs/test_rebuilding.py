@@ -172,6 +172,25 @@ def test_writes_from_just_before_a_restart_are_not_reported_as_repaired(node):
     assert (node.progress.remaining_bytes, node.fetched_bytes) == (0, [len(fragment)])
 
 
+@pytest.mark.parametrize("cause", ["lost device", "scrubber"])
+def test_a_loss_during_a_repair_is_not_reported_as_repaired(node, monkeypatch, cause):
+    lost = lose_fragments(node, 3)
+    step_until_repaired(node, 1)
+    (blob_id,) = stored(node)
+    node.own.delete(blob_id)
+    if cause == "scrubber":
+        node.repairer.queue_repair(blob_id)
+    else:
+        monkeypatch.setattr(node.own, "lost_devices", lambda: frozenset({1}))
+
+    for _ in range(50):
+        node.repairer.step()
+        if node.progress.remaining_bytes == 0 or (node.is_counted and node.missing == (0, 0)):
+            break
+
+    assert stored(node).keys() == lost.keys()
+
+
 def test_the_rate_starts_with_the_first_progress_and_expires_without_progress():
     rate = RecentRate()
     totals = [(0, 0), (50, 0), (52, 200), (54, 200), (55 + RATE_WINDOW_S, 200)]

@@ -33,6 +33,13 @@ def test_a_paused_repair_has_no_remaining_time():
     assert forecast_repair(world.gateway, progress) == RepairForecast(1000)
 
 
+def test_a_paused_repair_cannot_know_that_nothing_remains():
+    world = World(0)
+    world.commits.apply(pause_job(bytes(range(16)), "repair", is_paused=True))
+
+    assert forecast_repair(world.gateway, RepairProgress(0)) == RepairForecast()
+
+
 def test_blobs_that_await_reencoding_are_not_reported_as_zero_bytes():
     report = NodeReport(NodeWork(missing_blobs=3), progress=RepairProgress(0))
 

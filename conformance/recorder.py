@@ -20,6 +20,7 @@ from __future__ import annotations
 import importlib
 import json
 import os
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -34,6 +35,7 @@ WITHHELD_KEY = "withheld"
 """Replaces the key of an account that the suite must not use."""
 _DETAIL_LENGTH_MAX = 6000
 _PREFIX_LENGTH_MAX = 30
+_CREDENTIAL = re.compile(r"(?i)((?:signature|security-token)=)[\w%+/=.~-]+")
 
 
 def _plan() -> dict[str, Any]:
@@ -106,10 +108,19 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
         "when": report.when,
         "outcome": report.outcome,
         "duration_s": round(report.duration, 3),
-        "detail": "" if report.passed else str(report.longrepr)[-_DETAIL_LENGTH_MAX:],
+        "detail": "" if report.passed else _failure_text(report),
     }
     with Path(_plan()["results"]).open("a", encoding="utf-8") as file:
         file.write(json.dumps(line) + "\n")
+
+
+def _failure_text(report: pytest.TestReport) -> str:
+    """Return the end of a traceback without credentials, because reports are often published."""
+    # pytest abbreviates the arguments of functions, so a search would miss parts of secrets.
+    for traceback, *_ in getattr(report.longrepr, "chain", ()):
+        for entry in traceback.reprentries:
+            entry.reprfuncargs = None
+    return _CREDENTIAL.sub(r"\1[redacted]", str(report.longrepr))[-_DETAIL_LENGTH_MAX:]
 
 
 def pytest_sessionfinish(exitstatus: int) -> None:

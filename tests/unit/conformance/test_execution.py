@@ -95,6 +95,18 @@ def test_signs_as_configured():
     assert "temporary-token" in url
     assert functional.client().meta.region_name == "garage"
 
+def send(argument):
+    raise OSError("the request failed")
+
+def test_fails_with_a_secret_argument():
+    send(functional.config["s3 main"]["secret_key"])
+
+def test_fails_with_a_url_argument():
+    send(functional.client().generate_presigned_url("list_buckets"))
+
+def test_fails_with_a_url_message():
+    raise OSError(functional.client().generate_presigned_url("list_buckets"))
+
 def test_not_asked_for():
     assert False
 '''
@@ -183,6 +195,21 @@ def test_the_suite_gets_the_region_and_the_session_token(suite, target, monkeypa
     tests = (*listed("signs_as_configured"), *listed("fails", needs="post-sigv2"))
     results = run_tests(suite, temporary, tests, PACE, lambda *_: None, PROGRESS)
     assert [result.outcome for result in results] == [Outcome.PASSED, Outcome.SKIPPED]
+
+
+def test_failures_reveal_no_credentials(suite, target, monkeypatch):
+    monkeypatch.setattr("conformance.execution.connection_problem", lambda _: "")
+    accounts = tuple(replace(one, session_token="Token123/+" * 60) for one in target.accounts)
+    kinds = ("secret_argument", "url_argument", "url_message")
+    tests = listed(*(f"fails_with_a_{kind}" for kind in kinds))
+    target, options = replace(target, accounts=accounts), replace(PACE, worker_count=1)
+
+    results = run_tests(suite, target, tests, options, lambda *_: None, PROGRESS)
+
+    assert all(result.cause.startswith("OSError") for result in results)
+    for secret in ("Token123", *(account.secret_access_key for account in accounts)):
+        assert secret not in str(results)
+    assert "Signature=[redacted]" in results[2].detail
 
 
 def test_nothing_is_left_on_the_target(suite: Suite, target: Target) -> None:

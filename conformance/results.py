@@ -25,6 +25,7 @@ _NOT_RUN = "not run"
 _CAUSE_LENGTH_MAX = 160
 _CLIENT_ERROR = re.compile(r"An error occurred \(([^)]*)\) when calling the (\w+) operation")
 _TIMEOUT = re.compile(r"Timeout \(>([\d.]+)s\)")
+_NO_RESPONSE = re.compile(r"^timeout after |(Read|Connect)Timeout|EndpointConnectionError")
 _STATUS = re.compile(r"^(?:AssertionError: )?assert (\d{3}) == (\d{3})$")
 _REFUSAL = re.compile(r"^E .* operation: .*(unsupported|not support)", re.MULTILINE | re.IGNORECASE)
 _NOT_RAISED = "ClientError not raised"
@@ -57,6 +58,11 @@ class Result:
     def has_run(self) -> bool:
         """Whether the test itself ran, as opposed to being skipped or failing during its set-up."""
         return self.outcome in {Outcome.PASSED, Outcome.FAILED}
+
+    @property
+    def lacks_response(self) -> bool:
+        """Whether the test timed out or could not connect to the server."""
+        return any(map(_NO_RESPONSE.search, (self.cause, *_RAISED.findall(self.detail))))
 
     @property
     def category(self) -> str:

@@ -40,6 +40,12 @@ def run_verdict(run: Run, gate: GateResult | None, *, allow_skips: bool = False)
             is_incomplete=True,
         )
     if gate is None:
+        if not allow_skips and (hung := [one for one in run.results if one.lacks_response]):
+            sentence = (
+                f"{len(hung)} of the tests timed out or could not connect, for example "
+                f"{hung[0].node_id}. {_ADVICE}"
+            )
+            return Verdict(None, sentence, is_incomplete=True)
         return Verdict(None, "No expectations file was given.")
     return Verdict(passed=True, sentence="All failures are expected.")
 

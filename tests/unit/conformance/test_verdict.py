@@ -1,6 +1,7 @@
 """A conformance gate passes only on evidence."""
 
 import configparser
+from dataclasses import replace
 
 import pytest
 
@@ -101,3 +102,20 @@ def test_the_suite_cannot_delete_the_roles_of_a_single_account():
         )
     )
     assert parser["s3 main"]["access_key"] == "key" != parser["iam"]["access_key"]
+
+
+@pytest.mark.parametrize(
+    "detail",
+    [
+        "E   Failed: Timeout (>120.0s) from pytest-timeout.",
+        'E   botocore.exceptions.ReadTimeoutError: Read timeout on endpoint URL: "http://s3"',
+        "E   botocore.exceptions.EndpointConnectionError: Could not connect to the endpoint URL",
+    ],
+)
+def test_a_score_is_incomplete_if_the_server_stopped_responding(detail):
+    run = run_of("passed")
+    hung = Result("f::hung", Outcome.FAILED, 120, cause_of(detail), detail)
+    run = replace(run, results=(*run.results, hung))
+    assert run_verdict(run, None).exit_code == 2
+    assert "f::hung" in run_verdict(run, None).sentence
+    assert run_verdict(run, None, allow_skips=True).exit_code == 0

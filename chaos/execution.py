@@ -33,7 +33,7 @@ from rucket_platform.clients.s3 import bucket_location
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError
 from rucket_platform.targets.capabilities import is_not_supported
-from rucket_platform.targets.cleanup import remove_bucket
+from rucket_platform.targets.cleanup import creating_bucket, remove_bucket
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
@@ -110,7 +110,8 @@ def run_scenario(
     direct_clients = [connect(connection, endpoint) for endpoint in endpoints]
     direct_client = direct_clients[0]
     try:
-        direct_client.create_bucket(Bucket=bucket, **bucket_location(connection.s3_region))
+        with creating_bucket(connection, bucket, progress):
+            direct_client.create_bucket(Bucket=bucket, **bucket_location(connection.s3_region))
     except (ClientError, BotoCoreError) as error:
         raise ChaosError(f"cannot create a bucket at {stage.target.endpoint}: {error}") from error
     try:

@@ -17,7 +17,7 @@ from rucket_platform.clients.s3 import bucket_location, s3_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError
 from rucket_platform.targets.capabilities import Capability, Support, probe
-from rucket_platform.targets.cleanup import remove_bucket
+from rucket_platform.targets.cleanup import creating_bucket, remove_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -70,7 +70,8 @@ def run_bucket(
             options |= {"ObjectLockEnabledForBucket": True} if workload.feature == LOCKED else {}
             try:
                 with interrupts_deferred(), closing(s3_client(connection)) as client:
-                    client.create_bucket(Bucket=name, **options)
+                    with creating_bucket(connection, name, progress):
+                        client.create_bucket(Bucket=name, **options)
                     cleanup.callback(remove_bucket, connection, name, progress)
                     if workload.feature == VERSIONED:
                         client.put_bucket_versioning(

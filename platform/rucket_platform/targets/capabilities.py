@@ -19,7 +19,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from rucket_platform.clients.s3 import bucket_location, s3_client
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.reports.content import Table
-from rucket_platform.targets.cleanup import remove_bucket
+from rucket_platform.targets.cleanup import creating_bucket, remove_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -195,7 +195,7 @@ class _Probe:
         options = bucket_location(self._connection.s3_region)
         if has_object_lock:
             options["ObjectLockEnabledForBucket"] = True
-        with interrupts_deferred():
+        with interrupts_deferred(), creating_bucket(self._connection, self._bucket, self._progress):
             self._client.create_bucket(Bucket=self._bucket, **options)
             self._cleanup.callback(remove_bucket, self._connection, self._bucket, self._progress)
 

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+from http import HTTPStatus
 from typing import TYPE_CHECKING
+
+from botocore.exceptions import BotoCoreError, ClientError
 
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError, ServerUnreachable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from rucket_platform.clients.connection import Connection
     from rucket_platform.tools.progress import Progress
@@ -18,10 +22,27 @@ _ATTEMPTS_MAX = 2
 """The attempt limit is low, so that cleanup does not wait for a server that is down."""
 
 
+@contextmanager
+def creating_bucket(connection: Connection, bucket: str, progress: Progress) -> Iterator[None]:
+    """Wrap CreateBucket, and delete the bucket if a failed request may have created it."""
+    try:
+        yield
+    except ClientError as error:
+        response = error.response["ResponseMetadata"]
+        is_refused = response["HTTPStatusCode"] < HTTPStatus.INTERNAL_SERVER_ERROR
+        if not is_refused or response.get("RetryAttempts"):
+            remove_bucket(connection, bucket, progress)
+        raise
+    except (BotoCoreError, KeyboardInterrupt):
+        remove_bucket(connection, bucket, progress)
+        raise
+
+
 def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> None:
     """Delete a run's bucket and its contents. A failure is reported to `progress`."""
     if reason := _try_delete(connection, bucket):
-        progress.log(f"a test bucket was left behind on {connection.endpoint}: {reason}")
+        named = reason if bucket in reason else f"bucket {bucket}: {reason}"
+        progress.log(f"a test bucket was left behind on {connection.endpoint}: {named}")
 
 
 def remove_buckets(

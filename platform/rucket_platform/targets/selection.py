@@ -118,8 +118,14 @@ def external_target(options: argparse.Namespace, progress: Progress) -> Target |
     given = vars(options)
     profile, ca_bundle = given.get("aws_profile"), given.get("ca_bundle")
     if options.stack is not None:
+        if given.get("users"):
+            progress.log("warning: --users is ignored, because --stack uses the stack's own keys")
+        if given.get("s3_region"):
+            progress.log("warning: --s3-region is ignored. Select a stack's region with --region.")
         target = stack_target(options.stack, options.region, progress, ca_bundle, profile)
     elif options.endpoint is not None:
+        if given.get("region"):
+            progress.log("warning: --region is ignored. Set an endpoint's region with --s3-region.")
         target = endpoint_target(
             options.endpoint, options.s3_region, options.users, profile=profile, ca_bundle=ca_bundle
         )

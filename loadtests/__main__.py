@@ -9,6 +9,9 @@ monkey.patch_all()
 # Pass Ctrl-C on to the run without printing a traceback for the interrupted greenlet.
 get_hub().NOT_ERROR += (KeyboardInterrupt,)
 
+# The worker must be the first to import Locust, because it hides the warnings of that import.
+from loadtests.worker import run_tunneled_worker, run_worker  # isort: skip
+
 import argparse
 import sys
 from contextlib import ExitStack, contextmanager
@@ -41,7 +44,6 @@ from loadtests.presentation import (
 )
 from loadtests.tunnel import LOOPBACK
 from loadtests.verdict import judge
-from loadtests.worker import run_tunneled_worker, run_worker
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder

@@ -128,7 +128,7 @@ def _measure(test: LoadTest, swarm: Swarm, target: Target, progress: Progress) -
 def _search(
     test: LoadTest, search: RateSearch, swarm: Swarm, target: Target, progress: Progress
 ) -> Outcome:
-    """Return the best trial. Overload may cause errors, but wrong data ends the search."""
+    """Return the best trial. Wrong data or a stall ends the search, unlike mere errors."""
     best = None
     while True:
         rate = search.next_rate()
@@ -149,9 +149,11 @@ def _search(
         latency = f"p{search.percentile} {format_cell(trial.latency_ms)} ms"
         progress.log(f"  failed: {trial.problem}" if trial.problem else f"  passed: {latency}")
         search = replace(search, trials=(*search.trials, trial))
-        if fatal or not trial.problem:
+        if fatal or outcome.has_stalled:
+            return replace(outcome, search=search)
+        if not trial.problem:
             best = outcome
-        if fatal or search.next_rate() is None:
+        if search.next_rate() is None:
             return replace(best or outcome, search=search)
 
 

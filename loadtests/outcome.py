@@ -81,6 +81,11 @@ class Outcome:
         """The longest stall of any endpoint."""
         return max(self.recording.stalls.values(), default=None)
 
+    @property
+    def has_stalled(self) -> bool:
+        """Whether a stall exceeded its limit."""
+        return any(c.what == "stall_s_max" and c.measured and not c.kept for c in self.checks)
+
     def operations(self) -> dict[str, Operation]:
         """Return the totals by operation name. Errors count even before the warm-up has ended."""
         totals = self.recording.totals(self.warm_up_s, self.duration_s)

@@ -173,6 +173,11 @@ def _search_result(outcome: Outcome) -> str:
     search = outcome.search
     if search is None or outcome.aborted or outcome.recording.wrong_bytes:
         return ""
+    if outcome.has_stalled:
+        return (
+            f"A stall ended the search at {search.trials[-1].rate:,g} per second. To continue, "
+            "raise --max-stall-s. That trial: "
+        )
     if not search.best_rate:
         return f"No rate passed with a {search.target}. Last trial: "
     rate = f"{search.best_rate:,g} per second"

@@ -6,7 +6,11 @@ module. The master starts local workers as `python -m loadtests.worker`.
 
 from __future__ import annotations
 
-from locust import User, runners, task  # isort: skip
+import warnings
+
+# Locust overrides the warning filters, and then warns about its own use of its dependencies.
+with warnings.catch_warnings(record=True):
+    from locust import User, runners, task
 
 import gc
 import itertools

@@ -93,3 +93,27 @@ def test_a_spike_over_tls_trusts_the_configured_ca(common, tmp_path):
         run_load(f"run small {common} {flags}", 0, AWS_CA_BUNDLE=str(tmp_path / "cert.pem"))
     users = json.loads((tmp_path / "run/results.json").read_text())["users"]
     assert [count for _, count in users] == [4, 20, 4, 4]
+
+
+@pytest.mark.slow
+def test_a_search_fails_if_the_server_hangs_during_one_trial(store, common):
+    # With one user, a single slow request is a stall.
+    store.intercept = lambda _: store.count("GET") == 3 and store.closing.wait(3)
+    search = "--mix get --latency-ms 2000 --rate 3 --max-rate 3 --duration-s 1 --max-stall-s 2"
+    output = run_load(f"search small {common} {search} --concurrency 1", 1)
+    assert "threshold missed: all operations: stall_s_max" in output
+    assert "A stall ended the search at 3 per second" in output
+
+
+def test_warnings_from_importing_locust_are_hidden(tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys, warnings\n"
+        "def warn(event, arguments):\n"
+        "    if event == 'import' and arguments[0] == 'locust.user.users':\n"
+        "        print('imported')\n"
+        "        warnings.warn('outdated dependency')\n"
+        "sys.addaudithook(warn)\n"
+    )
+    output = run_load("--help", 0, PYTHONPATH=str(tmp_path))
+    assert "imported" in output
+    assert "outdated dependency" not in output

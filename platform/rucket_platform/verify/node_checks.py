@@ -169,7 +169,9 @@ def check_new_data(region: Region, scratch: Scratch, runner: Runner, timeout_s: 
             for blob in blobs
         )
     )
+    voters = sum(member.role in {"leader", "follower"} for member in admin.members())
     brief = f"Data survives the loss of {losses} node{'s' * (losses > 1)}"
+    brief += f". Reads continue with {min(losses, max(0, voters - 1) // 2)} down"
     return Evidence(f"New objects were found on their nodes as {layouts}. {brief}.", brief=brief)
 
 

@@ -4,6 +4,7 @@ import datetime as dt
 import random
 import threading
 from itertools import combinations
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,7 +12,12 @@ from rucket_platform.clients.admin import AdminClient, BlobHolder, BlobLocation
 from rucket_platform.substrates.pods import Pods
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.verify.kit_checks import judge_tests
-from rucket_platform.verify.node_checks import check_pod, check_stored_data, tolerated_node_losses
+from rucket_platform.verify.node_checks import (
+    check_new_data,
+    check_pod,
+    check_stored_data,
+    tolerated_node_losses,
+)
 from rucket_platform.verify.replication_checks import Direction
 from rucket_platform.verify.report import Run, report_files, summary_lines
 from rucket_platform.verify.results import Area, CheckEnded, Evidence, Result, Status, exit_code
@@ -159,3 +165,15 @@ def test_a_stores_messages_stay_text():
     assert "<code>&lt;img&gt;</code>" in files["index.html"]
     assert b'failures="1"' in files["junit.xml"]
     assert "\x1b" not in "".join(summary_lines(run))
+
+
+@pytest.mark.parametrize(("voters", "reads"), [(3, 1), (5, 2)])
+def test_reads_survive_only_the_losses_that_leave_a_majority(voters, reads):
+    cluster, roles = Mock(), ["leader", "learner", "learner", *["follower"] * (voters - 1)]
+    holders = tuple(BlobHolder(node, "present", 0) for node in "abc")
+    cluster.admin().locate.return_value = [BlobLocation("", "copies", holders)]
+    cluster.admin().members.return_value = [Mock(role=role) for role in roles]
+
+    evidence = check_new_data(cluster, Mock(), Runner(), 0)
+
+    assert evidence.brief == f"Data survives the loss of 2 nodes. Reads continue with {reads} down"

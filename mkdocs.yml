@@ -70,7 +70,6 @@ nav:
           - guides/proxies.md
       - Verify and test:
           - guides/verify.md
-          - guides/kits.md
           - guides/load-tests.md
           - guides/conformance.md
           - guides/chaos.md

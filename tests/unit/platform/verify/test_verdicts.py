@@ -4,7 +4,7 @@ import datetime as dt
 import random
 import threading
 from itertools import combinations
-from unittest.mock import Mock
+from types import SimpleNamespace
 
 import pytest
 
@@ -169,11 +169,16 @@ def test_a_stores_messages_stay_text():
 
 @pytest.mark.parametrize(("voters", "reads"), [(3, 1), (5, 2)])
 def test_reads_survive_only_the_losses_that_leave_a_majority(voters, reads):
-    cluster, roles = Mock(), ["leader", "learner", "learner", *["follower"] * (voters - 1)]
+    roles = ["leader", "learner", "learner", *["follower"] * (voters - 1)]
     holders = tuple(BlobHolder(node, "present", 0) for node in "abc")
-    cluster.admin().locate.return_value = [BlobLocation("", "copies", holders)]
-    cluster.admin().members.return_value = [Mock(role=role) for role in roles]
+    admin = SimpleNamespace(
+        locate=lambda *_: [BlobLocation("", "copies", holders)],
+        members=lambda: [SimpleNamespace(role=role) for role in roles],
+    )
+    cluster = SimpleNamespace(admin=lambda: admin, connection=lambda: None)
+    client = SimpleNamespace(put_object=lambda **_: None)
+    scratch = SimpleNamespace(client=lambda _: client, bucket=lambda _: "bucket")
 
-    evidence = check_new_data(cluster, Mock(), Runner(), 0)
+    evidence = check_new_data(cluster, scratch, Runner(), 0)
 
     assert evidence.brief == f"Data survives the loss of 2 nodes. Reads continue with {reads} down"

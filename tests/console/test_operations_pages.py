@@ -5,12 +5,17 @@ import json
 import re
 import uuid
 from contextlib import ExitStack
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from rucket.console.pages.operations.job_texts import JOB_TEXTS
 from rucket.console.pages.operations.jobs import job_rows
+from rucket.console.site import Templates
 from rucket.ports.jobs import JobName
+from rucket.service.admin.overview import NodeOverview, Overview, State
+from rucket.service.admin.repair_forecast import RepairForecast
 from tests.console.client import ConsoleClient, text_of
 from tests.console.servers import console_url, with_console
 from tests.support.polling import wait_until
@@ -151,3 +156,36 @@ def test_a_job_row_shows_the_worst_of_its_nodes():
 
 def test_every_job_is_described():
     assert JOB_TEXTS.keys() == set(JobName)
+
+
+@pytest.mark.parametrize(
+    ("repair", "missing_count", "heading"),
+    [
+        (None, 0, "Everything is healthy"),
+        (RepairForecast(), 0, "Redundancy is being restored"),
+        (None, 3, "Redundancy is being restored"),
+    ],
+)
+def test_the_overview_is_not_healthy_during_a_rebuild(repair, missing_count, heading):
+    state = State.HEALTHY
+    node = NodeOverview(
+        "a",
+        state,
+        "",
+        "",
+        "",
+        "",
+        "",
+        "member",
+        is_out=False,
+        maintenance_until_ms=None,
+        behind_entries=0,
+        repair=repair,
+    )
+    fields = "r", state, "a", True, True, (node,), 0, 0, 0, missing_count, (), {}, ()
+    overview = json.loads(msgspec.json.encode(Overview(*fields)))
+    context = {"overview": overview, "zones": [("", overview["nodes"])]}
+
+    text = Templates().render(SimpleNamespace(url=str), "operations/status.html", context)
+
+    assert re.search("<h2>(.*)</h2>", text)[1] == heading

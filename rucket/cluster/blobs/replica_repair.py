@@ -318,6 +318,7 @@ class ReplicaRepairer:
         is_counted = self._has_compared_all and self._has_read_log
         is_counted = is_counted and not self._has_dropped and len(self._missing) < MISSING_MAX
         is_counted = is_counted and (bool(self._missing) or not self._has_new_losses())
+        is_counted = is_counted and not self._awaits_earlier_writes()
         placement = self._comparison.map.fingerprint if is_counted else None
         self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
         self._reported_s = self._ports.clock.monotonic_s()
@@ -336,7 +337,6 @@ class ReplicaRepairer:
         return bool(self._pending) and self._pending[0].due_s < self._earlier_writes_due_s
 
     def _progress(self, *, is_counted: bool) -> RepairProgress:
-        is_counted = is_counted and not self._awaits_earlier_writes()
         unlisted_bytes = 0 if is_counted else None
         if self._unlisted is not None:
             unlisted_bytes = self._unlisted.size_bytes

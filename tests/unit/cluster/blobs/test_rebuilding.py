@@ -167,8 +167,10 @@ def test_writes_from_just_before_a_restart_are_not_reported_as_repaired(node):
 
     node.run(later_s=0)
     assert node.progress.remaining_bytes is None
+    assert not node.is_counted
 
     node.run()
+    assert node.is_counted
     assert (node.progress.remaining_bytes, node.fetched_bytes) == (0, [len(fragment)])
 
 

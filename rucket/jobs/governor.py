@@ -1,7 +1,7 @@
 """Adapts the speed of repair, re-encoding and draining to the latency of clients' requests.
 
 The *intensity* is the average number of transfers that a job may have in progress. An intensity of
-0.25 means one transfer for a quarter of the time. Because the limit is a share of time and not a
+0.5 means one transfer for half of the time. Because the limit is a share of time and not a
 byte rate, it suits any disk and network::
 
     no client requests on any node ───────> the highest intensity
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Promise, Tasks
 
-INTENSITY_MIN: Final = 0.1
+INTENSITY_MIN: Final = 1 / 3
 """The share that is reserved for each job, so that the job finishes under any client load."""
 
-CAUTIOUS_INTENSITY: Final = 0.25
+CAUTIOUS_INTENSITY: Final = 1.0
 """The highest intensity while the effect on clients is unknown."""
 
 POLL_INTERVAL_S: Final = 0.5
@@ -50,12 +50,16 @@ PAUSE_S_MAX: Final = 2.0
 
 _QUIET_S: Final = 3.0
 _UNUSED_S: Final = 5.0
-_QUANTILES: Final = (0.9, 0.99)
-_TOLERATED_BUCKETS: Final = BUCKETS_PER_DOUBLING // 2
-"""Latency may grow about 1.5-fold. The margin to twofold covers the time that it takes to react."""
+_TOLERATED_BUCKETS: Final = {0.9: BUCKETS_PER_DOUBLING - 1, 0.99: BUCKETS_PER_DOUBLING // 2}
+"""The p99 may grow about 1.5-fold. The margin to twofold covers the time that it takes to react.
+
+The p90 may double. That limit matters if a stall has inflated the baseline's p99.
+"""
 
 _TOLERATED_OUTLIERS: Final = 2
-_WINDOW_REQUESTS: Final = 400
+_WINDOW_REQUESTS: Final = 80
+"""Windows are short, so that the intensity recovers between stalls that no job has caused."""
+
 _WINDOW_S_MAX: Final = 3.0
 _GROWTH_FACTOR: Final = 1.25
 
@@ -143,14 +147,15 @@ class Governor:
             return
         self._window = [sum(pair) for pair in zip(self._window, counts, strict=True)]
         is_window_over = now_s - self._window_started_s >= _WINDOW_S_MAX
-        if any(self._is_exceeded(kind, each) for kind in KINDS for each in _QUANTILES):
+        if any(self._is_exceeded(kind, each) for kind in KINDS for each in _TOLERATED_BUCKETS):
             self._set_intensity(self._intensity / 2)
         elif is_window_over or sum(self._window) >= _WINDOW_REQUESTS:
             self._set_intensity(self._intensity * _GROWTH_FACTOR)
 
     def _is_exceeded(self, kind: slice, quantile: float) -> bool:
         baseline, window = self._baseline[kind], self._window[kind]
-        slow_count = sum(window[quantile_bucket(baseline, quantile) + _TOLERATED_BUCKETS + 1 :])
+        last_tolerated = quantile_bucket(baseline, quantile) + _TOLERATED_BUCKETS[quantile]
+        slow_count = sum(window[last_tolerated + 1 :])
         return any(baseline) and slow_count > max((1 - quantile) * sum(window), _TOLERATED_OUTLIERS)
 
     def _set_intensity(self, intensity: float) -> None:

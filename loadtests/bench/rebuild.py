@@ -23,6 +23,7 @@ NODE_COUNT = 6
 DATA_COUNT = 4
 OBJECT_COUNT_MIN = 16
 POLL_INTERVAL_S = 0.05
+TIMING_ERROR_MAX = 0.02
 REBUILD_TIMEOUT_S = 1800.0
 WARM_UP_S = 1.0
 
@@ -36,6 +37,7 @@ class Rebuild:
     started_s: float
     ended_s: float
     size_bytes: int
+    cpu_s: float
 
     def cells(self) -> Row:
         """Return the figures for the report."""
@@ -86,10 +88,13 @@ def replace_disk(
     started_s, initial_count = time.monotonic(), len(missing)
     if not missing:
         raise LoadError(f"{deployment.endpoint.name} finished too soon to measure. Raise --mib.")
-    while missing and time.monotonic() - started_s < duration_s_max:
-        time.sleep(POLL_INTERVAL_S)
+    cpu_before_s = deployment.processes.cpu_s()
+    while missing and (elapsed_s := time.monotonic() - started_s) < duration_s_max:
+        # Frequent scans would delay the clients, which run in this process.
+        time.sleep(max(POLL_INTERVAL_S, elapsed_s * TIMING_ERROR_MAX))
         missing = {path for path in missing if not path.exists()}
-    return Rebuild(started_s, time.monotonic(), (initial_count - len(missing)) * fragment_bytes)
+    ended_s, size_bytes = time.monotonic(), (initial_count - len(missing)) * fragment_bytes
+    return Rebuild(started_s, ended_s, size_bytes, deployment.processes.cpu_s() - cpu_before_s)
 
 
 def measure_store(deployment: Deployment, options: argparse.Namespace) -> Iterator[Row]:
@@ -111,7 +116,8 @@ def measure_store(deployment: Deployment, options: argparse.Namespace) -> Iterat
     store.seed("kept", count, object_bytes)
     log(f"{name}: rebuilding without clients")
     rebuild = replace_disk(deployment, choose_node(), fragment_bytes, REBUILD_TIMEOUT_S)
-    yield {"Store": name, "Clients": 0, **rebuild.cells()}
+    per_core = rebuild.size_bytes / MIB / max(rebuild.cpu_s, POLL_INTERVAL_S)
+    yield {"Store": name, "Clients": 0, **rebuild.cells(), "MiB per CPU second": per_core}
     number = choose_node()
     store.read_back("kept", range(count), object_bytes)
     log(f"{name}: rebuilding with clients")
@@ -135,11 +141,11 @@ def measure_store(deployment: Deployment, options: argparse.Namespace) -> Iterat
 
 def deployments(options: argparse.Namespace, folder: Path) -> Iterator[Deployment]:
     """Yield the stores to compare, all with their default settings."""
-    yield Rucket(folder, NODE_COUNT)
+    yield Rucket(folder, NODE_COUNT, tls=options.tls)
     if options.baseline:
-        yield Rucket(folder, NODE_COUNT, name="Baseline", program=options.baseline)
+        yield Rucket(folder, NODE_COUNT, name="Baseline", program=options.baseline, tls=options.tls)
     if options.minio:
-        yield Minio(folder, NODE_COUNT, program=options.minio)
+        yield Minio(folder, NODE_COUNT, program=options.minio, tls=options.tls)
 
 
 def measure(options: argparse.Namespace, folder: Path) -> Result:
@@ -154,6 +160,7 @@ def measure(options: argparse.Namespace, folder: Path) -> Result:
                 log(f"{row['Store']}: {row['MiB/s']:.1f} MiB/s with {row['Clients']} clients")
                 rows.append(row)
     title = f"{options.mib:,} MiB in objects of {options.object_mib} MiB"
+    title += ", with TLS everywhere" if options.tls else ". Only Rucket uses TLS between nodes"
     return Result("Rebuilding a disk", [table_of(title, rows)])
 
 
@@ -164,7 +171,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_count("--object-mib", 16, "size of each object in MiB")
     parser.add_count("--clients", 4, "clients that write and read small objects on the other nodes")
     parser.add_count("--calm", 8, "seconds for which the latency is measured before the loss")
-    parser.add_count("--seconds", 25, "longest time for which a rebuild with clients is measured")
+    parser.add_count("--seconds", 20, "longest time for which a rebuild with clients is measured")
+    parser.add_argument("--tls", action="store_true", help="use TLS for all clients and nodes")
     return parser.run(measure, arguments)
 
 

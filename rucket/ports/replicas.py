@@ -151,7 +151,7 @@ class ReplicaUpload(Protocol):
 class PendingRead(Protocol):
     """An in-flight read request to a peer."""
 
-    def wait(self, seconds: float) -> bytes | None:
+    def wait(self, seconds: float) -> Buffer | None:
         """Returns the bytes, or None if they have not arrived within `seconds`.
 
         Raises the same errors as `BlobPeer.read`. The read itself succeeds or fails within a

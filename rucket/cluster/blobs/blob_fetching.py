@@ -15,6 +15,7 @@ from typing_extensions import override
 from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.group_references import referenced_among
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
+from rucket.cluster.fragments.streams import RUN_STRIPES_MAX
 from rucket.cluster.placement import group_of
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
@@ -43,7 +44,7 @@ _PAGE_SIZE_BYTES: Final = 4096
 _SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 
 _Chunks: TypeAlias = "Generator[tuple[bytes, int], None, None]"
-"""The chunks of a file, each with the number of bytes that were fetched to produce it."""
+"""The chunks of a file, each with the number of bytes that were fetched and are not yet charged."""
 
 _logger = logging.getLogger(__name__)
 
@@ -276,7 +277,7 @@ def _read_batches(
 def _wait_for(pending_read: PendingRead) -> bytes:
     while True:  # The read has its own timeout.
         if (data := pending_read.wait(_TIMEOUT_S)) is not None:
-            return data
+            return bytes(data)
 
 
 def _read_file(source: BlobPeer, census: Census, chunk_size_bytes: int) -> _Chunks:
@@ -308,8 +309,17 @@ def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) 
 def _rebuild_fragment(
     sources: Sequence[BlobPeer], census: Census, coder: Coder, number: int, read_ahead: ReadAhead
 ) -> _Chunks:
-    reader = FragmentReader(census.blob_id, coder, None, census.size_bytes, sources, read_ahead)
+    reader = FragmentReader(
+        census.blob_id, coder, None, census.size_bytes, sources, read_ahead, is_sequential=True
+    )
     with closing(reader):
-        for stripe in range(reader.stripe_count):
-            pieces = reader.pieces(stripe)
-            yield coder.rebuild(pieces, number), sum(map(len, pieces))
+        cost_bytes = 0
+        for count in range(1, reader.stripe_count + 1):
+            pieces = reader.pieces(count - 1)
+            cost_bytes += sum(map(len, pieces))
+            # A run is charged at its end, so that a thread rebuilds it in a single step.
+            if read_ahead.is_enabled and count % RUN_STRIPES_MAX and count < reader.stripe_count:
+                yield coder.rebuild(pieces, number), 0
+            else:
+                yield coder.rebuild(pieces, number), cost_bytes
+                cost_bytes = 0

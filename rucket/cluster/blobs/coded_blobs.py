@@ -11,7 +11,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.cluster.blobs.replica_readers import FAILOVER_ERRORS
-from rucket.cluster.erasure import HEADER_SIZE_BYTES, Coder
+from rucket.cluster.erasure import HEADER_SIZE_BYTES, Coder, Profile, coder_for
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes, Gathering
 from rucket.cluster.fragments.open_fragments import open_fragment
 from rucket.cluster.fragments.streams import READ_AHEAD_SHARE, RUN_STRIPES_MAX
@@ -20,6 +20,7 @@ from rucket.model.errors import (
     DeviceError,
     DeviceUnavailableError,
 )
+from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -32,6 +33,16 @@ if TYPE_CHECKING:
 
 _RUN_COUNT: Final = 2
 _LOCAL: Final = "(this node)"
+
+
+def is_fragment_run(blob_id: BlobId, size_bytes: int) -> bool:
+    """Returns whether a read covers several pieces of a fragment, and should be streamed.
+
+    A streamed read fails if the header of the fragment's last piece is damaged. Reads of a single
+    piece are the fallback, so they are not streamed.
+    """
+    coding = coding_of(blob_id)
+    return coding is not None and size_bytes > coder_for(Profile(*coding)).full_piece_size_bytes
 
 
 class _Run(NamedTuple):
@@ -49,6 +60,7 @@ class FragmentReader:
         local: The local fragment, or None if this node has no fragment.
         peers: The nodes that may hold further fragments, with the most likely node first.
         budget: Limits the memory for read-ahead. None means no limit.
+        is_sequential: Whether the whole blob will be read, so that read-ahead can start at once.
     """
 
     def __init__(
@@ -59,6 +71,8 @@ class FragmentReader:
         fragment_size_bytes: int,
         peers: Iterable[BlobPeer],
         budget: TransferBudget | None = None,
+        *,
+        is_sequential: bool = False,
     ) -> None:
         self._blob_id = blob_id
         self._coder = coder
@@ -70,7 +84,7 @@ class FragmentReader:
         self._budget = budget
         self._reserved_bytes = 0
         self._runs: deque[_Run] = deque()
-        self._next_stripe = -1
+        self._next_stripe = 0 if is_sequential else -1
         self.piece_size_bytes = coder.full_piece_size_bytes
         self.stripe_count = -(-fragment_size_bytes // self.piece_size_bytes)
 
@@ -141,7 +155,7 @@ class FragmentReader:
                 gathering.fail(name, error)
         return True
 
-    def _receive(self, run: _Run, name: str) -> bytes | None:
+    def _receive(self, run: _Run, name: str) -> Buffer | None:
         if name == _LOCAL and self._local is not None:
             return self._local.read(*self._range_of(run))
         return run.reads[name].wait(HEDGE_AFTER_S)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.blobs.coded_blobs import is_fragment_run
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
@@ -150,7 +151,7 @@ def connect_cluster(
         client = HttpClient(
             url, RESPONSE_TIMEOUT_S, identity.client, server_name(node.name), clock, proxies=DIRECT
         )
-        return ReplicaClient(node.name, client, clock, watch)
+        return ReplicaClient(node.name, client, clock, watch, is_fragment_run)
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
     cluster = ClusterParts(settings, identity, members, watch)

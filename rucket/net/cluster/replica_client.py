@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from rucket.net.http_client import Connection, HttpClient, HttpResponse
     from rucket.ports.blob_streams import StoredBytes
     from rucket.ports.clock import Clock
+    from rucket.ports.disk import Buffer
     from rucket.ports.spans import Span
 
 T = TypeVar("T")
@@ -114,12 +115,20 @@ class ReplicaClient(BlobPeer):
         client: connects to the peer's replica server with this node's certificate.
         clock: measures response times.
         watch: shared by all clients of the process. By default, the client has its own.
+        is_fragment_run: receives the blob ID and the size of each `start_read`, and returns whether
+            the peer should keep the fragment open for further reads.
     """
 
     def __init__(
-        self, name: str, client: HttpClient, clock: Clock, watch: PeerMonitor | None = None
+        self,
+        name: str,
+        client: HttpClient,
+        clock: Clock,
+        watch: PeerMonitor | None = None,
+        is_fragment_run: Callable[[BlobId, int], bool] = lambda *_: False,
     ) -> None:
         self.name = name
+        self._is_fragment_run = is_fragment_run
         self.changed = threading.Condition()
         self.waiting_bytes = 0
         self._client = client
@@ -333,7 +342,7 @@ class ReplicaClient(BlobPeer):
             return self._read(span, blob_id, offset, size_bytes)
         with span:
             found = self._link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
-            return _require_full_range(self.name, size_bytes, found)
+            return bytes(_require_full_range(self.name, size_bytes, found))
 
     @override
     def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
@@ -370,7 +379,8 @@ class ReplicaClient(BlobPeer):
     def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
         span = self._begin_span("read replica")
         if self._watch.uses_links:
-            found = self._link.read(blob_id, offset, size_bytes, _trace_of(span))
+            trace, is_run = _trace_of(span), self._is_fragment_run(blob_id, size_bytes)
+            found = self._link.read_view(blob_id, offset, size_bytes, trace, is_streamed=is_run)
             found.add_done_callback(lambda future: span.end("failed" if future.exception() else ""))
             return _PendingRead(
                 lambda s: _require_full_range(self.name, size_bytes, found.result(s))
@@ -667,7 +677,7 @@ def _trace_of(span: Span) -> str:
     return span.headers.get("traceparent", "")
 
 
-def _require_full_range(name: str, size_bytes: int, found: BlobHead) -> bytes:
+def _require_full_range(name: str, size_bytes: int, found: BlobHead | StoredBytes) -> Buffer:
     if len(found.data) != size_bytes:
         raise DeviceError(
             f"cannot read the requested range: the blob on node {name} has only "
@@ -695,11 +705,11 @@ class _PendingRead(PendingRead):
     if the read has not finished by then.
     """
 
-    def __init__(self, result: Callable[[float], bytes]) -> None:
+    def __init__(self, result: Callable[[float], Buffer]) -> None:
         self._result = result
 
     @override
-    def wait(self, seconds: float) -> bytes | None:
+    def wait(self, seconds: float) -> Buffer | None:
         try:
             return self._result(seconds)
         except TimeoutError:

@@ -8,6 +8,7 @@ import threading
 from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from rucket.cluster.blobs.coded_blobs import is_fragment_run
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replicated_blobs import DEFAULT_REDUNDANCY, Redundancy, ReplicatedBlobs
 from rucket.cluster.members import Members
@@ -146,7 +147,7 @@ class Node:
         application = ReplicaApp(
             self.own, self._tasks, lambda: self.watermark_hlc, log=self._read_log, groups=groups
         )
-        links = LinkService(self.own, self._tasks)
+        links = self.links = LinkService(self.own, self._tasks)
         self._server = UpgradableServer(
             links.wrap(application) if self.has_link else application,
             lambda error: render_malformed_request(error.status, error.reason),
@@ -185,7 +186,7 @@ def client_of(
     """A node on this machine, as another member has it."""
     clock = SystemClock()
     client = HttpClient(f"https://{HOST}:{port}", timeout_s, tls, server_name, clock)
-    made = ReplicaClient(name, client, clock)
+    made = ReplicaClient(name, client, clock, is_fragment_run=is_fragment_run)
     made._watch.uses_links = has_link
     return made
 

@@ -13,6 +13,7 @@ from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.repair_estimate import RATE_WINDOW_S, RecentRate
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
+from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.model import work_queue
 from rucket.model.errors import StorageFullError
 from rucket.store.blobs import passes
@@ -63,6 +64,24 @@ def test_concurrent_transfers_restore_the_same_bytes(node):
 
     assert stored(node) == lost
     assert repairer.repaired_bytes == sum(map(len, lost.values()))
+
+
+def test_streamed_sources_that_are_damaged_in_different_stripes_suffice(node):
+    lost = lose_fragments(node, 2, LARGE_BYTES)
+    damaged_id = min(lost)
+    peers = [each for each in node.cluster.nodes if each.own is not node.own]
+    for peer in peers:
+        peer.links.fragments = OpenFragments(peer.own, peer.links.tasks)
+    for peer, offset in zip(peers, (600_000, len(lost[damaged_id]) - 1), strict=False):
+        path = next(peer.directory.rglob(damaged_id.hex()))
+        content = bytearray(path.read_bytes())
+        content[offset] ^= 1
+        path.write_bytes(content)
+
+    while node.repairer.step(2) or node.repairer.queue:
+        node.repairer.queue.advance()
+
+    assert stored(node) == lost
 
 
 def test_the_least_redundant_blob_of_the_whole_list_comes_first_and_is_urgent(node):

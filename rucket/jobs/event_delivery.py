@@ -1,23 +1,18 @@
-"""Delivers events for the changes in the log to a sink, in order and at least once.
+"""The built-in notification destination that ``[events]`` configures.
 
-::
-
-    follower ──> effective commands ──> events ──> sink ──acknowledged──> follower
-
-The position advances only after the sink has accepted the events, so a crash or leader election can
-cause redelivery. Each batch is delivered before the next is read, so the events of a key arrive in
-order. Consumers can detect duplicates by the sequencer.
-
-While the sink is unavailable, the log retains undelivered events up to a size limit. A longer
-outage loses events, and the loss is logged and counted.
+This destination needs no bucket rules and receives the events of all buckets in log order. A batch
+is a single message, so it may contain several events for the same key. Consumers can detect
+duplicates by the sequencer.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import deque
+from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol
 
+from rucket.jobs.delivery import Delivery
 from rucket.jobs.log_follower import end_stream
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
@@ -55,7 +50,7 @@ class EventSink(Protocol):
         ...
 
 
-class EventDelivery:
+class EventDelivery(Delivery["Event"]):
     """Delivers events to a sink.
 
     Args:
@@ -72,13 +67,11 @@ class EventDelivery:
         tasks: Tasks,
         events_per_delivery_max: int,
     ) -> None:
-        self._follower = follower
+        super().__init__(follower)
         self._sink = sink
         self._observer = observer
         self._tasks = tasks
         self._events_per_delivery_max = events_per_delivery_max
-        self._records: RecordBatch | None = None
-        self._events: deque[Event] = deque()
 
     def job(self, poll_interval_s: float, prepare: Callable[[], Awaitable[None]]) -> Job:
         """Returns the event delivery job."""
@@ -92,63 +85,40 @@ class EventDelivery:
             stand_by=self.stand_by,
         )
 
-    async def step(self) -> int:
-        """Delivers the next batch of events, if any. In a cluster, this runs on the leader.
-
-        Returns:
-            The number of log records processed, or 0 if there are no new records.
-
-        Raises:
-            DeliveryFailedError: The sink is unavailable. The next step retries the same events.
-            CorruptionError: The log or the index is corrupt. Delivery is blocked until it is
-                repaired.
-            OperatingError: The log cannot be read, or the position cannot be recorded.
-        """
-        try:
-            records = await self._follower.next()
-        except LogPositionLostError as error:
-            self._report_loss(error)
-            return 1
-        self._observer.is_behind_by(self._follower.backlog_count)
-        if records is None:
-            return 0
-        if records is not self._records:
-            self._records = records
-            events = (event_of(entry) for entry in records.entries)
-            self._events = deque(event for event in events if event is not None)
-        while self._events:
-            count = min(self._events_per_delivery_max, len(self._events))
-            await self._deliver([self._events[index] for index in range(count)])
-            for _ in range(count):
-                self._events.popleft()
-        self._records = None
-        await self._follower.done()
-        return records.count
-
     def stand_by(self) -> None:
         """Resets the state while another node is responsible for delivery."""
         self._follower.stand_by()
         self._observer.is_behind_by(0)
 
-    async def _deliver(self, events: Sequence[Event]) -> None:
+    async def _select(self, records: RecordBatch) -> deque[Event]:
+        return deque(event for event in map(event_of, records.entries) if event is not None)
+
+    async def _send_batch(self) -> None:
+        events = list(islice(self._pending, self._events_per_delivery_max))
         try:
             await self._tasks.run_blocking(self._sink.deliver, events)
         except DeliveryFailedError:
             self._observer.failed()
             raise
         self._observer.delivered(len(events))
+        for _ in events:
+            self._pending.popleft()
 
-    def _report_loss(self, error: LogPositionLostError) -> None:
-        next_record = error.first_sequence_number
-        last_delivered, last = sorted((error.after, next_record - 1))
-        self._observer.lost(last - last_delivered)
+    async def _idle(self) -> None:
+        self._report_backlog()
+
+    def _report_backlog(self) -> None:
+        self._observer.is_behind_by(self._follower.backlog_count)
+
+    def _report_loss(self, error: LogPositionLostError, first: int, last: int) -> None:
+        self._observer.lost(last - first + 1)
         _logger.error(
             "events for log records %d to %d are LOST, because the delivery backlog exceeded "
             "the log retention limit (events.backlog_bytes_max). Delivery continues with "
             "record %d",
-            last_delivered + 1,
+            first,
             last,
-            next_record,
+            error.first_sequence_number,
         )
 
 

@@ -125,6 +125,7 @@ class LogFollower:
     ) -> None:
         self._loss_notes = loss_notes
         self.backlog_count = 0
+        self.clock = ports.clock
         self._name = name
         self._ports = ports
         self._committed: StreamPosition | None = None

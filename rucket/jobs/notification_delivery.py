@@ -16,6 +16,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.jobs.delivery import Delivery
 from rucket.jobs.log_follower import LogFollower
 from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
@@ -40,9 +41,6 @@ if TYPE_CHECKING:
 
 _RETRY_S_MIN: Final = 0.1
 _RETRY_S_MAX: Final = 10.0
-_STEP_S_MAX: Final = 0.5
-"""A step stops sending after this time, so that the job runner can detect a change of leader."""
-
 _REFUSAL_LOG_INTERVAL_S: Final = 60.0
 _MS_PER_S: Final = 1000
 
@@ -65,7 +63,7 @@ class Destination:
     tasks: Tasks
 
 
-class NotificationDelivery:
+class NotificationDelivery(Delivery[tuple["Notification", bool]]):
     """Delivers notifications to a destination."""
 
     def __init__(
@@ -80,12 +78,12 @@ class NotificationDelivery:
         self._ports = ports
         self._settings = settings
         self._metrics = metrics
-        self._follower = LogFollower(
-            STREAM_PREFIX + self._id, ports, lambda: (loss_note(ports.clock.wall_ms()),)
+        super().__init__(
+            LogFollower(
+                STREAM_PREFIX + self._id, ports, lambda: (loss_note(ports.clock.wall_ms()),)
+            )
         )
         self._refusal_logged_s = -math.inf
-        self._records: RecordBatch | None = None
-        self._pending: deque[tuple[Notification, bool]] = deque()
         self._finished = (0, 0)  # The position of the last notification that needs no retry.
 
     def job(self, poll_interval_s: float) -> Job:
@@ -101,35 +99,8 @@ class NotificationDelivery:
         )
 
     async def step(self) -> int:
-        """Delivers the next notifications. Returns 0 if there was nothing to do.
-
-        Raises:
-            DeliveryFailedError: The target is unavailable. The next step retries.
-            OperatingError: The log cannot be read, or the position cannot be recorded.
-        """
-        run_blocking = self._ports.tasks.run_blocking
-        if not await run_blocking(self._poll):
-            return 0
-        try:
-            records = await self._follower.next()
-        except LogPositionLostError as error:
-            self._report_loss(error)
-            return 1
-        if records is None:
-            self._metrics.set_backlog(0, 0)
-            await self._destination.tasks.run_blocking(self._destination.sink.keep_alive)
-            return 0
-        if records is not self._records:
-            self._pending = await run_blocking(self._select, records)
-            self._records = records
-        deadline_s = self._ports.clock.monotonic_s() + _STEP_S_MAX
-        self._report_backlog()
-        while self._pending:
-            await self._send_batch()
-            if self._pending and self._ports.clock.monotonic_s() >= deadline_s:
-                return 1
-        await self._follower.done()
-        return records.count
+        """See `Delivery.step`. Does nothing until the cluster supports notifications."""
+        return await super().step() if await self._ports.tasks.run_blocking(self._poll) else 0
 
     def stand_by(self) -> None:
         """Resets the state while another node is responsible for delivery."""
@@ -145,7 +116,14 @@ class NotificationDelivery:
             self._metrics.set_last_loss(last_loss_ms(snapshot, self._id) / _MS_PER_S)
             return cluster_version(snapshot) >= NOTIFICATIONS_VERSION
 
-    def _select(self, records: RecordBatch) -> deque[tuple[Notification, bool]]:
+    async def _idle(self) -> None:
+        self._metrics.set_backlog(0, 0)
+        await self._destination.tasks.run_blocking(self._destination.sink.keep_alive)
+
+    async def _select(self, records: RecordBatch) -> deque[tuple[Notification, bool]]:
+        return await self._ports.tasks.run_blocking(self._unsent, records)
+
+    def _unsent(self, records: RecordBatch) -> deque[tuple[Notification, bool]]:
         """Returns the unsent notifications. This call blocks.
 
         Each is paired with a flag that shows whether the bucket's owner may use the target.
@@ -206,16 +184,15 @@ class NotificationDelivery:
                 self._id,
             )
 
-    def _report_loss(self, error: LogPositionLostError) -> None:
-        last_delivered, last = sorted((error.after, error.first_sequence_number - 1))
+    def _report_loss(self, error: LogPositionLostError, first: int, last: int) -> None:
         if error.first_sequence_number <= error.after:  # The log reuses record numbers.
             self._finished = (0, 0)
-        self._metrics.lost(last - last_delivered)
+        self._metrics.lost(last - first + 1)
         _logger.error(
             "Notifications for target %s are LOST, because the log no longer contains records %d "
             "to %d. Make sure that the target is reachable, and raise "
             "notifications.backlog_bytes_max to tolerate longer outages.",
             self._id,
-            last_delivered + 1,
+            first,
             last,
         )

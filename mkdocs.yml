@@ -98,6 +98,7 @@ nav:
       - reference/settings.md
       - reference/stack-file.md
       - reference/metrics.md
+      - reference/alerts.md
       - reference/admin-api.md
       - reference/s3-operations.md
       - reference/object-extensions.md

@@ -35,7 +35,7 @@ layers: .venv/installed ## Check the import contracts between layers
 .PHONY: chart-files
 chart-files: .venv/installed ## Update the chart's copies of the alerts and dashboards, and the manifest for clusters without Helm
 	@helm=$$($(PLATFORM).tools.helm)
-	cp platform/monitoring/alerts.yaml infra/charts/rucket/files/alerts.yaml
+	.venv/bin/python -m docs.generators.alerts
 	cp platform/monitoring/dashboards/*.json infra/charts/rucket/files/dashboards/
 	manifest=docs/examples/kubernetes/rucket.yaml
 	made=$$(sed '/^---$$/,$$d' $$manifest; "$$helm" template rucket infra/charts/rucket --set auth.existingSecret=rucket --no-hooks)
@@ -46,8 +46,8 @@ docs: .venv/installed site ## Build the documentation site, and check its links,
 	@$(PYTEST) tests/test_documentation.py tests/test_terminology.py tests/test_workflows.py
 
 .PHONY: docs-pages
-docs-pages: .venv/installed ## Regenerate the references for settings, metrics, the CLI, S3 operations and the admin API
-	@for page in settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
+docs-pages: .venv/installed ## Regenerate the alerts and the references for settings, metrics, the CLI, S3 operations and the admin API
+	@for page in alerts settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
 
 .PHONY: site
 site: .tools/docs/installed ## Build the documentation site into dist/site (REPOSITORY_URL adds links to the source)

@@ -1,11 +1,10 @@
-"""Built-in versions of the alert rules in ``platform/monitoring/alerts.yaml``.
+"""The alert rules, which each node evaluates locally.
 
-Each node evaluates these rules locally.
+``make docs-pages`` generates ``platform/monitoring/alerts.yaml`` and the alert reference from them.
 
-A test keeps the two sets of rules in sync. A rule's messages may contain the labels of the matching
-series, ``{here}`` for the evaluating node, and the value as ``{count}``, ``{duration}`` or
-``{percent}``. A summary identifies its problem across nodes and over time, so it must not contain
-the value.
+A rule's messages may contain the labels of the matching series, ``{here}`` for the evaluating node,
+and the value as ``{count}``, ``{duration}`` or ``{percent}``. A summary identifies its problem
+across nodes and over time, so it must not contain the value.
 """
 
 from __future__ import annotations
@@ -16,26 +15,34 @@ from typing import TYPE_CHECKING, Final
 from rucket.observe.conditions import (
     above,
     both,
-    combined,
+    counted,
     either,
     growing,
     increased,
+    increased_or_appeared,
     is_zero,
-    where,
 )
-from rucket.observe.readings import Series
+from rucket.observe.metric_conditions import (
+    QUORUM_UNREACHABLE,
+    VOTERS_UNREACHABLE,
+    backup_older_than,
+    clock_deviation_above,
+    comparison_older_than,
+    free_share_below,
+    missing_processes,
+    notifications_lost_within,
+    quota_usage_at_least,
+    scrub_older_than,
+)
 from rucket.ports.monitoring import Severity
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rucket.observe.conditions import Condition, EvaluationContext
+    from rucket.observe.conditions import Condition
 
 _MINUTE: Final = 60
 _HOUR: Final = 60 * _MINUTE
 _CRITICAL: Final = Severity.CRITICAL
 _WARNING: Final = Severity.WARNING
-_ROLES: Final = ("gateway", "node", "maintenance")
 _CLOCK_DEVIATION_S_MAX: Final = 0.5
 
 NODE_DOWN: Final = "RucketNodeDown"
@@ -71,60 +78,12 @@ class Rule:
     is_leader_only: bool = False
 
 
-def _recent_notification_losses(context: EvaluationContext) -> Iterable[Series]:
-    since_s = max(0, context.now_ms / 1000 - _HOUR)
-    return above("rucket_notification_last_loss_timestamp_seconds", since_s)(context)
-
-
-def _missing_processes(context: EvaluationContext) -> Iterable[Series]:
-    running = {each.labels["role"] for each in above("rucket_process_up", 0)(context)}
-    return [Series({"role": role}, 0) for role in _ROLES if role not in running]
-
-
-def _free_share_below(limit: float) -> Condition:
-    def free_share(free: float, used: float) -> float | None:
-        return free / (free + used) if free < limit * (free + used) else None
-
-    free, used = "rucket_storage_device_free_bytes", "rucket_storage_device_used_bytes"
-    return combined(free, used, free_share)
-
-
-def _quota_usage_at_least(share: float, unit: str) -> Condition:
-    def used_share(used: float, limit: float) -> float | None:
-        return used / limit if limit and used / limit >= share else None
-
-    used, limit = f"rucket_bucket_quota_used_{unit}", f"rucket_bucket_quota_limit_{unit}"
-    return combined(used, limit, used_share)
-
-
-def _scrub_is_late(context: EvaluationContext) -> Iterable[Series]:
-    for series in context.readings.series("rucket_scrub_last_cycle_completed_timestamp_seconds"):
-        age_s = context.now_ms / 1000 - series.value if series.value else context.uptime_s
-        if age_s > 2 * context.scrub_cycle_s:
-            yield Series(series.labels, age_s)
-
-
-def _backup_is_overdue(context: EvaluationContext) -> Iterable[Series]:
-    def age_s(interval_s: float, completed_s: float) -> float | None:
-        age_s = context.now_ms / 1000 - completed_s
-        return age_s if 0 < 2 * interval_s < age_s else None
-
-    completed = "rucket_backup_last_completed_timestamp_seconds"
-    return combined("rucket_backup_interval_seconds", completed, age_s)(context)
-
-
-def _comparison_is_overdue(context: EvaluationContext) -> Iterable[Series]:
-    since_s = context.now_ms / 1000 - 48 * _HOUR
-    metric = "rucket_region_comparison_timestamp_seconds"
-    return where(metric, lambda compared_s: compared_s < since_s)(context)
-
-
 RULES: Final = (
     Rule(
         PROCESS_MISSING,
         _CRITICAL,
         2 * _MINUTE,
-        _missing_processes,
+        missing_processes(),
         "The {role} process on node {here} is not running",
         "The process keeps exiting or does not start.",
     ),
@@ -132,7 +91,7 @@ RULES: Final = (
         "RucketInternalErrors",
         _WARNING,
         0,
-        increased("rucket_errors_total", 10 * _MINUTE, code=("InternalError",)),
+        increased_or_appeared("rucket_errors_total", 10 * _MINUTE, code=("InternalError",)),
         "Internal errors on node {here}",
         "Requests failed with status 500 during the last 10 minutes.",
     ),
@@ -140,7 +99,9 @@ RULES: Final = (
         "RucketRequestsShed",
         _WARNING,
         5 * _MINUTE,
-        increased("rucket_requests_total", 5 * _MINUTE, operation=("Shed",)),
+        increased(
+            "rucket_requests_total", 5 * _MINUTE, "sum by (region, node)", operation=("Shed",)
+        ),
         "Node {here} is overloaded",
         "The node rejected requests with SlowDown during the last 5 minutes.",
     ),
@@ -165,7 +126,7 @@ RULES: Final = (
         "RucketDeviceNearlyFull",
         _WARNING,
         10 * _MINUTE,
-        _free_share_below(0.15),
+        free_share_below(0.15),  # A fuller node takes no repairs (cluster.repair_fill_max).
         "Device {path} on node {here} is nearly full",
         "The device has {percent} free space.",
     ),
@@ -173,7 +134,7 @@ RULES: Final = (
         "RucketDeviceFull",
         _CRITICAL,
         _MINUTE,
-        _free_share_below(0.03),
+        free_share_below(0.03),
         "Device {path} on node {here} is full",
         "The device has only {percent} of its space left. Writes fail with status 503 when no "
         "space is left.",
@@ -182,7 +143,8 @@ RULES: Final = (
         "RucketGarbageOld",
         _WARNING,
         15 * _MINUTE,
-        above("rucket_garbage_oldest_age_seconds", 7 * _HOUR),
+        # One hour more than the default of storage.garbage.reader_lease_s.
+        above("rucket_garbage_oldest_age_seconds", 7 * _HOUR, "max by (region)"),
         "Garbage collection is stalled",
         "Deleted data has been awaiting garbage collection for {duration} and still uses disk "
         "space.",
@@ -199,7 +161,7 @@ RULES: Final = (
         "RucketLifecycleWaiting",
         _WARNING,
         5 * _MINUTE,
-        above("rucket_lifecycle_waiting_seconds", _HOUR),
+        above("rucket_lifecycle_waiting_seconds", _HOUR, "max by (region)"),
         "Lifecycle rules are not being applied",
         "Lifecycle actions have been waiting for {duration}, because this region may lack changes.",
     ),
@@ -223,7 +185,7 @@ RULES: Final = (
         "RucketScrubLate",
         _WARNING,
         _HOUR,
-        _scrub_is_late,
+        scrub_older_than(cycles=2),
         "The scrub of node {here} is overdue",
         "The scrubber has not completed a cycle for {duration}.",
     ),
@@ -239,7 +201,7 @@ RULES: Final = (
         LEADER_MISSING,
         _CRITICAL,
         _MINUTE,
-        is_zero("rucket_cluster_has_leader"),
+        is_zero("rucket_cluster_has_leader", "max by (region)"),
         "The cluster has no leader",
         "The reachable nodes cannot serve requests, because none of them reports a Raft leader.",
     ),
@@ -247,11 +209,7 @@ RULES: Final = (
         "RucketQuorumOutOfReach",
         _CRITICAL,
         _MINUTE,
-        combined(
-            "rucket_cluster_voters_in_reach",
-            "rucket_cluster_voters",
-            lambda reachable, voters: reachable if reachable <= voters // 2 else None,
-        ),
+        QUORUM_UNREACHABLE,
         "Node {here} cannot reach a quorum",
         "The node can reach only {count} of the voters. Without a majority, it returns status 503.",
     ),
@@ -259,11 +217,7 @@ RULES: Final = (
         "RucketVoterOutOfReach",
         _WARNING,
         _MINUTE,
-        combined(
-            "rucket_cluster_voters_in_reach",
-            "rucket_cluster_voters",
-            lambda reachable, voters: voters - reachable if reachable < voters else None,
-        ),
+        VOTERS_UNREACHABLE,
         "Some voters are unreachable",
         "Unreachable voters: {count}. The cluster tolerates fewer node failures until they return.",
     ),
@@ -271,7 +225,7 @@ RULES: Final = (
         NODE_UNREACHABLE,
         _WARNING,
         _MINUTE,
-        is_zero("rucket_cluster_node_in_reach"),
+        counted(is_zero("rucket_cluster_node_in_reach"), "region, exported_node"),
         "Node {node} is unreachable from a peer",
         "Node {node} cannot be reached from node {here} over the Raft connection.",
     ),
@@ -287,7 +241,7 @@ RULES: Final = (
         "RucketNodeBehind",
         _WARNING,
         5 * _MINUTE,
-        above("rucket_cluster_behind_entries", 10_000),
+        above("rucket_cluster_behind_entries", 10_000, "max by (region, exported_node)"),
         "Node {node} is falling behind",
         "The node is {count} entries behind in the Raft log.",
     ),
@@ -295,7 +249,7 @@ RULES: Final = (
         "RucketNodeClockWrong",
         _WARNING,
         _MINUTE,
-        where("rucket_cluster_clock_deviation_seconds", lambda s: abs(s) > _CLOCK_DEVIATION_S_MAX),
+        clock_deviation_above(_CLOCK_DEVIATION_S_MAX),
         "The clock of node {node} is wrong",
         "The node's clock differs from most other clocks in the cluster by {duration}.",
     ),
@@ -312,7 +266,7 @@ RULES: Final = (
         "RucketReplicasMissing",
         _WARNING,
         _HOUR,
-        above("rucket_repair_missing_blobs", 0),
+        above("rucket_repair_missing_blobs", 0, "sum by (region)"),
         "Replicas are missing",
         "Some objects are under-replicated and tolerate fewer node failures.",
     ),
@@ -320,7 +274,7 @@ RULES: Final = (
         "RucketFragmentsUnfit",
         _WARNING,
         6 * _HOUR,
-        above("rucket_repair_unfit_blobs", 0),
+        above("rucket_repair_unfit_blobs", 0, "sum by (region)"),
         "Some blobs have more fragments than the cluster has nodes",
         "Erasure-coded blobs that still need to be re-encoded for the smaller cluster: {count}.",
     ),
@@ -339,7 +293,7 @@ RULES: Final = (
         "RucketRegionBehind",
         _WARNING,
         5 * _MINUTE,
-        above("rucket_replication_lag_seconds", 300),
+        above("rucket_replication_lag_seconds", 300, "max by (region, exported_region)"),
         "Replication to region {region} is lagging",
         "If the local region failed permanently, the last {duration} of changes would be lost.",
     ),
@@ -347,7 +301,7 @@ RULES: Final = (
         "RucketRegionsDiffer",
         _WARNING,
         15 * _MINUTE,
-        above("rucket_region_comparison_differences", 0),
+        above("rucket_region_comparison_differences", 0, "max by (region, exported_region, kind)"),
         "The comparison with region {region} left {kind} differences",
         "Clients may see different data in the two regions. The number of differences is {count}.",
     ),
@@ -355,7 +309,7 @@ RULES: Final = (
         "RucketRegionComparisonOverdue",
         _WARNING,
         _HOUR,
-        _comparison_is_overdue,
+        comparison_older_than(48 * _HOUR),
         "There is no recent comparison with region {region}",
         "Differences go unnoticed, and tombstones accumulate.",
     ),
@@ -375,7 +329,7 @@ RULES: Final = (
         "RucketBucketReplicationBehind",
         _WARNING,
         5 * _MINUTE,
-        above("rucket_bucket_replication_lag_seconds", 900),
+        above("rucket_bucket_replication_lag_seconds", 900, "max by (region, target)"),
         "Bucket replication to {target} is lagging",
         "The lag is {duration}. The target is down or too slow.",
     ),
@@ -383,7 +337,7 @@ RULES: Final = (
         "RucketBucketReplicationFailed",
         _WARNING,
         0,
-        increased("rucket_bucket_replication_failed_total", 10 * _MINUTE),
+        increased_or_appeared("rucket_bucket_replication_failed_total", 10 * _MINUTE),
         "Bucket replication to {target} is failing",
         "The target permanently rejected some objects. The log of node {here} lists them.",
     ),
@@ -407,7 +361,7 @@ RULES: Final = (
         "RucketNotificationsLost",
         _CRITICAL,
         0,
-        _recent_notification_losses,
+        notifications_lost_within(_HOUR),
         "Bucket notifications for target {target} were lost",
         "The target fell too far behind, so undelivered notifications were discarded.",
     ),
@@ -415,7 +369,7 @@ RULES: Final = (
         "RucketNotificationsDelayed",
         _WARNING,
         0,
-        above("rucket_notification_oldest_event_age_seconds", 300),
+        above("rucket_notification_oldest_event_age_seconds", 300, "max by (region, target)"),
         "Bucket notifications for target {target} are delayed",
         "The target is down or too slow. The oldest event has waited for {duration}.",
         is_leader_only=True,
@@ -433,7 +387,7 @@ RULES: Final = (
         "RucketRoleTrustsAnyRepository",
         _CRITICAL,
         0,
-        above("rucket_role_trusts_any_repository", 0),
+        above("rucket_role_trusts_any_repository", 0, "max by (region, arn)"),
         "Role {arn} trusts other people's repositories",
         "The trust policy allows GitHub Actions or GitLab.com without naming an owner.",
     ),
@@ -441,7 +395,7 @@ RULES: Final = (
         "RucketAuditRecordsDropped",
         _CRITICAL,
         0,
-        increased("rucket_audit_records_dropped_total", 10 * _MINUTE),
+        increased_or_appeared("rucket_audit_records_dropped_total", 10 * _MINUTE),
         "Audit records from node {here} were dropped",
         "The audit {sink} is failing or too slow, so the queue of per-request audit records is "
         "full.",
@@ -450,7 +404,7 @@ RULES: Final = (
         "RucketAuditChangesWait",
         _WARNING,
         0,
-        above("rucket_audit_oldest_change_age_seconds", 600),
+        above("rucket_audit_oldest_change_age_seconds", 600, "min by (region, sink)"),
         "Audit records are not being delivered to the {sink}",
         "Records of configuration changes have been queued for {duration}. They are kept until "
         "the {sink} accepts them.",
@@ -460,7 +414,9 @@ RULES: Final = (
         "RucketAccessLogLinesLost",
         _WARNING,
         0,
-        increased("rucket_access_log_lines_total", 10 * _MINUTE, outcome=("refused", "dropped")),
+        increased_or_appeared(
+            "rucket_access_log_lines_total", 10 * _MINUTE, outcome=("refused", "dropped")
+        ),
         "Access log lines from node {here} were {outcome}",
         "The target bucket rejected the lines, or the queue was full.",
     ),
@@ -476,7 +432,7 @@ RULES: Final = (
         "RucketBucketQuotaNearlyReached",
         _WARNING,
         5 * _MINUTE,
-        either(_quota_usage_at_least(0.9, "objects"), _quota_usage_at_least(0.9, "bytes")),
+        either(*(quota_usage_at_least(0.9, unit) for unit in ("objects", "bytes"))),
         "Bucket {bucket} is close to its quota",
         "The bucket has used {percent} of its quota. Writes that would exceed it are refused.",
     ),
@@ -484,7 +440,7 @@ RULES: Final = (
         "RucketBackupOverdue",
         _WARNING,
         _HOUR,
-        _backup_is_overdue,
+        backup_older_than(intervals=2),
         "A backup is overdue",
         "No backup has completed during the last two backup intervals.",
         is_leader_only=True,

@@ -55,7 +55,7 @@ class ProblemMonitor:
         for rule in RULES:
             if rule.is_leader_only and is_follower:
                 continue
-            for series in list(rule.condition(context))[:PROBLEMS_PER_RULE_MAX]:
+            for series in list(rule.condition.find(context))[:PROBLEMS_PER_RULE_MAX]:
                 fields = self._fields(series)
                 summary = rule.summary.format_map(fields)
                 since_ms = min(now_ms, memory.since_ms.get(summary, now_ms))

@@ -11,8 +11,11 @@ import typer
 import yaml
 from typer.core import TyperGroup
 
+from docs.generators import alerts
 from docs.generators.metrics_page import metrics
 from rucket.cli.main import app
+from rucket.config.settings import Settings
+from rucket.observe.metric_conditions import ASSUMED_SCRUB_CYCLE_S
 from rucket.observe.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, RULES
 from rucket.observe.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.readings import Readings
@@ -171,3 +174,12 @@ def test_the_commands_in_the_runbooks_exist() -> None:
         assert command is not None, line
         known = {option for each in command.params for option in each.opts} | {"--help"}
         assert {word for word in words if word.startswith("-")} <= known, line
+
+
+def test_the_generated_alerts_and_their_reference_are_current() -> None:
+    for file, content in alerts.generated().items():
+        assert (alerts.ROOT / file).read_text() == content, "Run `make docs-pages`."
+
+
+def test_prometheus_assumes_the_default_scrub_cycle() -> None:
+    assert Settings().storage.scrub.cycle_days * _DAY_S == ASSUMED_SCRUB_CYCLE_S

@@ -1,0 +1,160 @@
+# The Prometheus group of each alert, and its messages where they differ from the built-in messages,
+# usually to name the region. Conditions, delays and severities come from rucket/observe/problem_rules.py.
+# Only the alerts about scrape targets are defined here, because no node can evaluate them.
+
+rucket-servers:
+  RucketRegionDown:
+    expr: max by (region) (up{job="rucket"}) == 0
+    for: 1m
+    severity: critical
+    summary: Region {{ $labels.region }} is down
+    description: Prometheus cannot scrape any node of this region.
+    runbook: docs/guides/troubleshooting.md#the-server-doesnt-start
+  RucketRegionAbsent:
+    # A pod that is Pending or deleted is not a target, so its `up` disappears instead of becoming 0.
+    expr: count by (region) (last_over_time(up{job="rucket"}[1d])) unless on (region) up{job="rucket"}
+    for: 1m
+    severity: critical
+    summary: Region {{ $labels.region }} has no targets
+    description: All of its pods are Pending or deleted. If you removed the region, silence this alert for one day.
+    runbook: docs/guides/deploy-kubernetes.md#a-lost-node-or-zone
+  RucketNodeDown:
+    expr: up{job="rucket"} == 0
+    for: 2m
+    severity: warning
+    summary: Node {{ $labels.node }} of region {{ $labels.region }} is down
+    description: Prometheus cannot scrape {{ $labels.instance }}.
+  RucketProcessMissing:
+    summary: The {{ $labels.role }} process on node {{ $labels.node }} in region {{ $labels.region }} is not running
+    description: The process keeps exiting or does not start. Check the server log for the cause.
+  RucketInternalErrors:
+    summary: Internal errors on node {{ $labels.node }} of region {{ $labels.region }}
+    description: Requests failed with status 500. Search the server log for "failed, request id".
+  RucketRequestsShed:
+    summary: Node {{ $labels.node }} in region {{ $labels.region }} is overloaded
+    description: The node rejected {{ $value | humanize }} requests with SlowDown in 5 minutes. Reduce the load or add capacity.
+rucket-devices:
+  RucketDeviceFailed:
+    summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
+    description: A failed device is read-only. Objects on a lost device are available only if other nodes store them.
+  RucketDeviceHanging:
+    summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
+    description: I/O requests to the device are not completing, so its data cannot be read. Check dmesg for the cause.
+  RucketDeviceNearlyFull:
+    summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is nearly full
+  RucketDeviceFull:
+    summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is full
+    description: The device has {{ $value | humanizePercentage }} free space. Writes fail with status 503 when no space is left.
+  RucketGarbageOld:
+    summary: Garbage collection in region {{ $labels.region }} is stalled
+  RucketMasterKeyMissing:
+    summary: Node {{ $labels.node }} lacks a master key
+    description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
+  RucketLifecycleWaiting:
+    summary: Lifecycle rules in region {{ $labels.region }} are not being applied
+    description: Lifecycle actions have been waiting for {{ $value | humanizeDuration }}, because the region may lack changes.
+  RucketDeviceUndrainable:
+    summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} cannot be drained
+    description: The device holds {{ $value }} damaged blobs or segments. Do not remove the device yet.
+rucket-integrity:
+  RucketDamageFound:
+    summary: Corruption ({{ $labels.kind }}) on node {{ $labels.node }} of region {{ $labels.region }}
+    description: The scrubber found corrupt data. The server log identifies the affected data.
+  RucketScrubLate:
+    summary: Scrub of node {{ $labels.node }} in region {{ $labels.region }} is overdue
+    description: The scrubber has not completed a cycle for 14 days. Raise storage.scrub.max_bytes_per_s.
+  RucketCheckpointsFail:
+    summary: Checkpoints are failing on node {{ $labels.node }} of region {{ $labels.region }}
+    description: The write-ahead log grows until a checkpoint succeeds. Check the server log for the cause.
+rucket-cluster:
+  RucketLeaderMissing:
+    summary: Region {{ $labels.region }} has no leader
+    description: No node reports a Raft leader, so the cluster cannot serve requests.
+  RucketQuorumOutOfReach:
+    summary: Node {{ $labels.node }} of region {{ $labels.region }} cannot reach a quorum
+  RucketVoterOutOfReach:
+    summary: Voters of region {{ $labels.region }} are unreachable
+  RucketNodeOutOfReach:
+    summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is unreachable
+    description: This node is unreachable from {{ $value }} of its peers.
+  RucketNodeWithoutPod:
+    expr: |
+      count by (region, exported_node) (rucket_cluster_node_in_reach == 0)
+        and on (region) up{job="rucket", pod!=""}
+        unless on (region, exported_node) label_replace(up{job="rucket"}, "exported_node", "$1", "node", "(.*)")
+    for: 5m
+    severity: warning
+    summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} has no running pod
+    description: The pod is Pending, or it was removed without a drain. Evictions are blocked until the pod returns or the node is removed.
+    runbook: docs/guides/deploy-kubernetes.md#more-and-fewer-nodes
+  RucketNodeNotReady:
+    summary: Node {{ $labels.node }} of region {{ $labels.region }} is not ready
+    description: The node is missing metadata that its peers have, so it returns status 503.
+  RucketNodeBehind:
+    summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is falling behind
+  RucketNodeClockWrong:
+    summary: Clock of node {{ $labels.exported_node }} in region {{ $labels.region }} is wrong
+    description: The node's clock differs from most other clocks in the cluster by {{ $value | humanizeDuration }}. Check NTP on the node.
+  RucketConnectionsRefused:
+    summary: Connections to node {{ $labels.node }} of region {{ $labels.region }} are refused ({{ $labels.reason }})
+    description: Two nodes have different values of cluster.secret, cluster.peer_keys or cluster.peers, or another program is connecting to the port. The server log shows the remote address.
+  RucketReplicasMissing:
+    summary: Replicas of {{ $value }} blobs are missing in region {{ $labels.region }}
+    description: Objects are under-replicated and tolerate fewer node failures.
+  RucketFragmentsUnfit:
+    summary: Region {{ $labels.region }} has {{ $value }} blobs with more fragments than nodes
+    description: These erasure-coded blobs have not been re-encoded for the smaller cluster. Check the leader's log for the cause.
+  RucketBlobsLost:
+    summary: Blobs of region {{ $labels.region }} are lost
+    description: Node {{ $labels.node }} has found unrecoverable objects. List them with rucket cluster lost-objects, and restore them from a backup.
+rucket-replication:
+  RucketRegionBehind:
+    summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
+    description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
+  RucketRegionsDiffer:
+    summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have {{ $labels.kind }} differences
+    description: The last comparison left {{ $value }} differences. Run `rucket geo verify` for details.
+  RucketRegionComparisonOverdue:
+    summary: Region {{ $labels.region }} has no recent comparison with {{ $labels.exported_region }}
+    description: Differences go unnoticed, and tombstones accumulate. Run `rucket geo status` to find the cause.
+  RucketRegionClockWrong:
+    summary: The clock in region {{ $labels.region }} is ahead of the clock in region {{ $labels.exported_region }}
+    description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.
+  RucketBucketReplicationBehind:
+    summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is lagging
+  RucketBucketReplicationFailed:
+    summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is failing
+rucket-deliveries:
+  RucketEventsLost:
+    summary: Event notifications of region {{ $labels.region }} were lost
+  RucketEventsBehind:
+    summary: Event backlog in region {{ $labels.region }} is growing
+    description: The event receiver is down or too slow. The backlog is at least {{ $value }} records.
+  RucketNotificationsLost:
+    summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were lost
+  RucketNotificationsDelayed:
+    summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} are delayed
+    description: The target is down or too slow. Events are lost if the backlog exceeds notifications.backlog_bytes_max.
+  RucketNotificationsRefused:
+    summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were dropped
+  RucketAuditRecordsDropped: {}
+  RucketAuditChangesWait:
+    summary: Audit records from region {{ $labels.region }} are not being delivered
+    description: Records of configuration changes have been queued for the audit {{ $labels.sink }} for more than ten minutes. They are kept until it accepts them.
+  RucketAccessLogLinesLost:
+    summary: Access log lines from region {{ $labels.region }} were {{ $labels.outcome }}
+    description: The target bucket rejected the lines, or the queue was full. Check the log of node {{ $labels.node }} for the cause.
+  RucketAccessLogsWait:
+    summary: Access log delivery is delayed on node {{ $labels.node }} of region {{ $labels.region }}
+    description: The oldest line has been queued for {{ $value | humanizeDuration }}. Check the server log for the cause.
+rucket-roles:
+  RucketRoleTrustsAnyRepository:
+    summary: Role {{ $labels.arn }} in region {{ $labels.region }} trusts other people's repositories
+rucket-quotas:
+  RucketBucketQuotaNearlyReached:
+    summary: Bucket {{ $labels.bucket }} in region {{ $labels.region }} is close to its quota
+    description: The bucket has used {{ $value | humanizePercentage }} of its quota. Writes that would exceed the quota are refused.
+rucket-backups:
+  RucketBackupOverdue:
+    summary: Backup of region {{ $labels.region }} is overdue
+    description: '{{ if eq $value 0.0 }}No backup has completed yet{{ else }}The newest complete backup is {{ $value | humanizeDuration }} old{{ end }}. The leader''s log gives the reason.'

@@ -1,0 +1,130 @@
+"""The conditions of problem rules that compute a value from specific metrics."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.observe.conditions import UP, Condition, above, combined, promql_duration, where
+from rucket.observe.readings import Series
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rucket.observe.conditions import EvaluationContext
+
+ASSUMED_SCRUB_CYCLE_S: Final = 7 * 86_400
+"""Prometheus cannot read ``storage.scrub.cycle_days``, so its rule assumes the default."""
+
+_ROLES: Final = ("gateway", "node", "maintenance")
+_VOTERS: Final = "rucket_cluster_voters"
+_REACHABLE: Final = "rucket_cluster_voters_in_reach"
+
+QUORUM_UNREACHABLE: Final = Condition(
+    combined(_REACHABLE, _VOTERS, lambda count, voters: count if count <= voters // 2 else None),
+    f"{_REACHABLE} <= floor({_VOTERS} / 2)",
+)
+VOTERS_UNREACHABLE: Final = Condition(
+    combined(_REACHABLE, _VOTERS, lambda count, voters: voters - count if count < voters else None),
+    f"max by (region) ({_VOTERS} - {_REACHABLE}) > 0",
+)
+
+
+def missing_processes() -> Condition:
+    """Matches each role that has no running process."""
+    is_running = above("rucket_process_up", 0)
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        running = {each.labels["role"] for each in is_running.find(context)}
+        return [Series({"role": role}, 0) for role in _ROLES if role not in running]
+
+    expected = "\n  or ".join(
+        f'label_replace({UP} == 1, "role", "{role}", "", "")' for role in _ROLES
+    )
+    return Condition(find, f"({expected})\nunless on (instance, role) {is_running.promql}")
+
+
+def notifications_lost_within(window_s: float) -> Condition:
+    """Matches each target that has lost notifications recently."""
+    metric = "rucket_notification_last_loss_timestamp_seconds"
+    return Condition(
+        lambda context: above(metric, max(0, context.now_ms / 1000 - window_s)).find(context),
+        f"time() - max by (region, target) ({metric} > 0) < {window_s}",
+    )
+
+
+def clock_deviation_above(limit_s: float) -> Condition:
+    """Matches each node whose clock is too far ahead or behind."""
+    metric = "rucket_cluster_clock_deviation_seconds"
+    return Condition(
+        where(metric, lambda deviation_s: abs(deviation_s) > limit_s),
+        f"max by (region, exported_node) (abs({metric})) > {limit_s}",
+    )
+
+
+def free_share_below(limit: float) -> Condition:
+    """Matches each device with too little free space."""
+
+    def free_share(free: float, used: float) -> float | None:
+        return free / (free + used) if free < limit * (free + used) else None
+
+    free, used = "rucket_storage_device_free_bytes", "rucket_storage_device_used_bytes"
+    return Condition(combined(free, used, free_share), f"{free}\n  / ({free} + {used}) < {limit}")
+
+
+def quota_usage_at_least(share: float, unit: str) -> Condition:
+    """Matches each bucket that has used this share of its quota of bytes or objects."""
+
+    def used_share(used: float, limit: float) -> float | None:
+        return used / limit if limit and used / limit >= share else None
+
+    used, limit = f"rucket_bucket_quota_used_{unit}", f"rucket_bucket_quota_limit_{unit}"
+    return Condition(
+        combined(used, limit, used_share),
+        f"max by (region, bucket) ({used} / ({limit} > 0)) >= {share}",
+    )
+
+
+def scrub_older_than(cycles: int) -> Condition:
+    """Matches an overdue scrub. The timestamp is 0 until the first cycle has completed."""
+    metric = "rucket_scrub_last_cycle_completed_timestamp_seconds"
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        for series in context.readings.series(metric):
+            age_s = context.now_ms / 1000 - series.value if series.value else context.uptime_s
+            if age_s > cycles * context.scrub_cycle_s:
+                yield Series(series.labels, age_s)
+
+    limit_s = cycles * ASSUMED_SCRUB_CYCLE_S
+    return Condition(
+        find,
+        f"time() - {metric} > {limit_s}\n  and ({metric} > 0\n"
+        f"    or {metric} offset {promql_duration(limit_s)} == 0)",
+    )
+
+
+def backup_older_than(intervals: int) -> Condition:
+    """Matches an overdue backup. The timestamp is 0 until the first backup has completed."""
+    interval = "rucket_backup_interval_seconds"
+    completed = "rucket_backup_last_completed_timestamp_seconds"
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        def age_s(interval_s: float, completed_s: float) -> float | None:
+            age_s = context.now_ms / 1000 - completed_s
+            return age_s if 0 < intervals * interval_s < age_s else None
+
+        return combined(interval, completed, age_s)(context)
+
+    newest, period = f"max by (region) ({completed})", f"max by (region) ({interval})"
+    return Condition(
+        find,
+        f"time() - ({newest} > 0)\n  > {intervals} * {period}\nor\n{newest} == 0\n  and {period}",
+    )
+
+
+def comparison_older_than(limit_s: float) -> Condition:
+    """Matches each region with which there has been no recent comparison."""
+    metric = "rucket_region_comparison_timestamp_seconds"
+    return Condition(
+        lambda context: where(metric, lambda at_s: at_s < context.now_ms / 1000 - limit_s)(context),
+        f"time() - max by (region, exported_region) ({metric}) > {limit_s}",
+    )

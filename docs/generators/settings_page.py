@@ -353,6 +353,8 @@ def _kind(name: str, field: FieldInfo) -> str:
         return ", ".join(f"`{value}`" for value in get_args(annotation))
     if get_origin(annotation) is tuple:
         return "list"
+    if get_origin(annotation) is types.UnionType:
+        return "text or table"
     if get_origin(annotation) is dict:
         return "table"
     assert isinstance(annotation, type)

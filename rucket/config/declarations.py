@@ -12,24 +12,18 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rucket.config.bucket_documents import anonymous_policy, from_cli_format, json_bytes
+from rucket.config.bucket_documents import anonymous_policy, json_bytes
 from rucket.config.text_files import read_text
 from rucket.model import configurations as kinds
 from rucket.model.configurations import encode_configuration
 from rucket.model.encryption import SSE_KMS
-from rucket.model.errors import ConfigurationError, InvalidArgument, MalformedXML, S3Error
+from rucket.model.errors import ConfigurationError, InvalidArgument, S3Error
+from rucket.model.invalid_field import InvalidField
 from rucket.model.notifications import (
-    EVENT_NAMES,
     NOTIFICATION,
-    FilterRule,
-    KeyFilter,
-    NotificationConfiguration,
-    NotificationFilter,
-    QueueConfiguration,
 )
 from rucket.model.quotas import QUOTA, BucketQuota
-from rucket.model.storage_classes import STORAGE_CLASSES
-from rucket.service.authorization.bucket_policy import POLICY_SIZE_BYTES_MAX, check_policy
+from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX, check_policy
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.declarations.plan import (
     Declarations,
@@ -41,10 +35,9 @@ from rucket.service.declarations.plan import (
 from rucket.service.identity.iam_validation import identity_document
 from rucket.service.identity.principals import BUILT_IN_PREFIX
 from rucket.service.identity.user_administration import NewAccessKey, check_field
-from rucket.service.notifications.configuring import check_rules
 from rucket.state.iam.quotas import MANAGED_SIZE_MAX
+from rucket.validation import declared_buckets
 from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION
-from rucket.wire.s3.validation import configuration_checks as checks
 from rucket.wire.xml.writer import write_server_side_encryption_configuration
 
 if TYPE_CHECKING:
@@ -53,6 +46,7 @@ if TYPE_CHECKING:
 
     from rucket.config.declare import BucketDeclaration, PolicyDeclaration, UserDeclaration
     from rucket.config.settings import Settings
+    from rucket.policy.access_control_list import AccessControlList
 
 
 class _Location:
@@ -68,7 +62,11 @@ class _Location:
         try:
             yield
         except (ValueError, S3Error, ConfigurationError) as error:
-            raise ConfigurationError(f"{self._path}.{key} ({self._name}): {error}") from None
+            raise self.error(key, str(error)) from None
+
+    def error(self, key: str, reason: str) -> ConfigurationError:
+        """Returns an error that names the setting."""
+        return ConfigurationError(f"{self._path}.{key} ({self._name}): {reason}")
 
 
 def read_declarations(settings: Settings) -> Declarations:
@@ -137,21 +135,59 @@ def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) 
             documents[kinds.LIFECYCLE] = _lifecycle(bucket.lifecycle, settings)
     if bucket.cors is not None:
         with location.checking("cors"):
-            documents[kinds.CORS] = _cors(bucket.cors)
+            documents[kinds.CORS] = encode_configuration(declared_buckets.read_cors(bucket.cors))
+    if bucket.website is not None:
+        with location.checking("website"):
+            documents[kinds.WEBSITE] = encode_configuration(
+                declared_buckets.read_website(bucket.website)
+            )
     if bucket.tags:
         with location.checking("tags"):
-            documents[kinds.TAGGING] = _tagging(bucket.tags)
+            documents[kinds.TAGGING] = encode_configuration(declared_buckets.read_tags(bucket.tags))
     if bucket.encryption is not None:
         with location.checking("encryption"):
             documents[BUCKET_CONFIGURATION] = _encryption(bucket, settings)
     if bucket.notifications:
         with location.checking("notifications"):
-            documents[NOTIFICATION] = _notifications(bucket, settings)
+            targets = [each.target.id for each in settings.notifications.targets]
+            rules = [dict(rule) for rule in bucket.notifications]
+            documents[NOTIFICATION] = encode_configuration(
+                declared_buckets.read_notifications(rules, targets)
+            )
     quota = BucketQuota(max_bytes=bucket.quota_bytes, max_objects=bucket.quota_objects)
     if quota != BucketQuota():
         documents[QUOTA] = encode_configuration(quota)
     is_versioned = bucket.versioning or bucket.object_lock
-    return DeclaredBucket(bucket.name, is_versioned, documents, is_public)
+    with location.checking("acl"):
+        acl = None if bucket.acl is None else declared_buckets.read_acl(bucket.acl)
+    # An existing bucket gets its restrictions before its policy.
+    documents = _restrictions(location, bucket, acl, is_public=is_public) | documents
+    return DeclaredBucket(bucket.name, is_versioned, documents, is_public, acl)
+
+
+def _restrictions(
+    location: _Location,
+    bucket: BucketDeclaration,
+    acl: AccessControlList | None,
+    *,
+    is_public: bool,
+) -> dict[str, bytes]:
+    """Returns the public access block and the ownership controls, which must allow the grants."""
+    with location.checking("public_access_block"):
+        block = declared_buckets.read_public_access_block(bucket.public_access_block or {})
+    try:
+        declared_buckets.check_access_conflicts(
+            acl, bucket.ownership, block, is_policy_public=is_public
+        )
+    except InvalidField as error:
+        raise location.error(error.path, error.reason) from None
+    documents = {}
+    if bucket.public_access_block is not None:
+        documents[kinds.PUBLIC_ACCESS_BLOCK] = encode_configuration(block)
+    if bucket.ownership is not None:
+        rule = kinds.OwnershipRule(bucket.ownership)
+        documents[kinds.OWNERSHIP] = encode_configuration(kinds.OwnershipControls((rule,)))
+    return documents
 
 
 def _bucket_policy(bucket: BucketDeclaration) -> bytes | None:
@@ -168,69 +204,28 @@ def _bucket_policy(bucket: BucketDeclaration) -> bytes | None:
 def _object_lock(bucket: BucketDeclaration) -> bytes:
     rule = None
     if bucket.retention_mode is not None:
-        retention = kinds.DefaultRetention(mode=bucket.retention_mode, days=bucket.retention_days)
+        retention = kinds.DefaultRetention(
+            mode=bucket.retention_mode, days=bucket.retention_days, years=bucket.retention_years
+        )
         rule = kinds.ObjectLockRule(default_retention=retention)
     return encode_configuration(kinds.ObjectLockConfiguration(rule=rule))
 
 
 def _lifecycle(document: dict[str, Any], settings: Settings) -> bytes:
-    available_classes = {*STORAGE_CLASSES, *settings.storage.archive_classes}
-    rules = []
-    for number, declared_rule in enumerate(
-        from_cli_format(document, kinds.LifecycleConfiguration).rule
-    ):
-        # All nodes must store the same document, so the ID is not random.
-        rule = msgspec.structs.replace(
-            declared_rule, id=declared_rule.id or f"declared-{number + 1}"
+    classes = declared_buckets.storage_classes(settings.storage.archive_classes)
+    # All nodes must store the same document, so the IDs are not random.
+    rules = [
+        msgspec.structs.replace(rule, id=rule.id or f"declared-{number}")
+        for number, rule in enumerate(
+            declared_buckets.read_lifecycle(document, classes).rule, start=1
         )
-        if rule.filter is None and rule.prefix is None:
-            raise ValueError(
-                f"Rules[{number}] has no Filter. Use an empty Filter to match all objects"
-            )
-        classes = {each.storage_class for each in rule.transition}
-        classes |= {each.storage_class for each in rule.noncurrent_version_transition}
-        if unknown := classes - available_classes:
-            raise ValueError(
-                f"Rules[{number}]: this server has no storage class {min(unknown)}. Use one of "
-                f"{', '.join(sorted(available_classes))}"
-            )
-        try:
-            rules.append(checks.check_lifecycle_rule(available_classes.__contains__, rule))
-        except S3Error as error:
-            reason = error.message or "give each action exactly one valid Days or Date value"
-            raise ValueError(f"Rules[{number}]: {reason}") from None
-    if not 1 <= len(rules) <= checks.LIFECYCLE_RULES_MAX:
-        raise ValueError(f"`Rules` must contain 1 to {checks.LIFECYCLE_RULES_MAX} rules")
+    ]
     if len({rule.id for rule in rules}) < len(rules):
         raise ValueError("two lifecycle rules have the same ID")
     stored = kinds.StoredLifecycle(
         rule=tuple(rules), transition_default_minimum_object_size="all_storage_classes_128K"
     )
     return encode_configuration(stored)
-
-
-def _cors(document: dict[str, Any]) -> bytes:
-    cors = from_cli_format(document, kinds.CorsConfiguration)
-    try:
-        checks.check_cors_rules(cors)
-    except MalformedXML:
-        raise ValueError(
-            f"CORSRules must contain 1 to {checks.CORS_RULES_MAX} rules, each with AllowedOrigins "
-            "and AllowedMethods"
-        ) from None
-    return encode_configuration(cors)
-
-
-def _tagging(values: dict[str, str]) -> bytes:
-    tags = tuple(kinds.Tag(key=key, value=value) for key, value in sorted(values.items()))
-    if len(tags) > checks.BUCKET_TAGS_MAX:
-        raise ValueError(f"a bucket can have at most {checks.BUCKET_TAGS_MAX} tags")
-    for tag in tags:
-        try:
-            checks.check_tags([tag], 1)
-        except S3Error as error:
-            raise ValueError(f"tag {tag.key!r}: {error}") from None
-    return encode_configuration(kinds.Tagging(tag_set=kinds.TagSet(tag=tags)))
 
 
 def _encryption(bucket: BucketDeclaration, settings: Settings) -> bytes:
@@ -252,33 +247,9 @@ def _encryption(bucket: BucketDeclaration, settings: Settings) -> bytes:
     return write_server_side_encryption_configuration(
         bucket.encryption or "",
         kms_key_id=bucket.kms_key_id,
-        is_bucket_key_enabled=False,
+        is_bucket_key_enabled=bucket.bucket_key_enabled,
         blocked=("SSE-C",) if settings.server.aws_bucket_defaults else (),
     )
-
-
-def _notifications(bucket: BucketDeclaration, settings: Settings) -> bytes:
-    targets = [each.target for each in settings.notifications.targets]
-    rules = []
-    for rule in bucket.notifications:
-        matches = [each for each in targets if rule.target in (each.name, each.id, each.arn)]
-        if len(matches) != 1:
-            raise ValueError(
-                f"the notification target {rule.target!r} is "
-                f"{'ambiguous' if matches else 'unknown'}. The targets in [notifications] are: "
-                f"{', '.join(each.id for each in targets) or 'none'}"
-            )
-        if unknown := [name for name in rule.events if name not in EVENT_NAMES]:
-            raise ValueError(
-                f"Rucket does not send the event {unknown[0]!r}. Use one of these events: "
-                f"{', '.join(EVENT_NAMES)}"
-            )
-        affixes = (("prefix", rule.prefix), ("suffix", rule.suffix))
-        filters = tuple(FilterRule(name=name, value=value) for name, value in affixes if value)
-        key_filter = NotificationFilter(KeyFilter(filters)) if filters else None
-        rules.append(QueueConfiguration(queue=matches[0].arn, event=rule.events, filter=key_filter))
-    configuration = NotificationConfiguration(queue_configuration=tuple(rules))
-    return encode_configuration(check_rules(configuration, targets))
 
 
 # --- Identities

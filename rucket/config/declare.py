@@ -12,35 +12,26 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
 from rucket.config.section import Section
-from rucket.model.errors import InvalidBucketName
-from rucket.model.names import check_bucket_name
 from rucket.service.identity.iam_validation import LONG_NAME, SHORT_NAME
 from rucket.state.iam.quotas import ATTACHED_POLICIES_MAX, GROUPS_PER_USER_MAX
+from rucket.validation.declared_buckets import DEFAULT_EVENTS, QUOTA_MAX, read_name
 
 DOCUMENT_KEYS: Final = frozenset(
     {
+        "declare.buckets.acl",
         "declare.buckets.cors",
         "declare.buckets.lifecycle",
         "declare.buckets.policy",
+        "declare.buckets.public_access_block",
         "declare.buckets.tags",
+        "declare.buckets.website",
         "declare.policies.document",
     }
 )
 """The settings whose TOML tables hold a document rather than nested settings."""
 
-_QUOTA_MAX: Final = 1 << 60
 
 Anonymous = Literal["none", "read", "download", "upload", "public"]
-
-
-def _bucket_name(text: str) -> str:
-    try:
-        return check_bucket_name(text)
-    except InvalidBucketName:
-        raise ValueError(
-            f"{text!r} is not a valid bucket name, or is reserved. Use 3 to 63 lowercase letters, "
-            "digits, dots and hyphens, with a letter or digit at each end"
-        ) from None
 
 
 def _user_name(text: str) -> str:
@@ -69,6 +60,10 @@ def _from_json(value: object) -> object:
         raise ValueError(f"the document is not valid JSON: {error}") from None
 
 
+def _acl_from_json(value: object) -> object:
+    return _from_json(value) if isinstance(value, str) and "{" in value else value
+
+
 Document = Annotated[dict[str, Any], BeforeValidator(_from_json)]
 """A JSON object, written as a table or as a string."""
 
@@ -93,9 +88,7 @@ class NotificationDeclaration(Section):
     """
 
     target: str
-    events: tuple[str, ...] = Field(
-        default=("s3:ObjectCreated:*", "s3:ObjectRemoved:*"), min_length=1
-    )
+    events: tuple[str, ...] = Field(default=DEFAULT_EVENTS, min_length=1)
     prefix: str = ""
     suffix: str = ""
 
@@ -107,8 +100,9 @@ class BucketDeclaration(Section):
         name: name of the bucket. The bucket belongs to the root user.
         versioning: enable versioning.
         object_lock: enable Object Lock, which also enables versioning and cannot be undone.
-        retention_mode: mode of the default retention. Requires `object_lock` and `retention_days`.
+        retention_mode: mode of the default retention. Requires `object_lock` and a period.
         retention_days: default retention period of new versions.
+        retention_years: default retention period in years, instead of `retention_days`.
         anonymous: access without credentials. ``read`` allows reading objects, ``download`` also
             allows listing them, ``upload`` allows writing and deleting them, and ``public`` allows
             all of these.
@@ -116,37 +110,54 @@ class BucketDeclaration(Section):
         policy_file: JSON file with the bucket policy.
         lifecycle: lifecycle rules in the JSON format of the AWS CLI, as a table or a string.
         cors: CORS rules in the JSON format of the AWS CLI, as a table or a string.
+        website: website configuration in the JSON format of the AWS CLI, as a table or a string.
+        acl: a canned ACL such as ``public-read``, or a table with ``Grants`` in the JSON format of
+            the AWS CLI. It is applied only when the bucket is created.
+        ownership: Object Ownership setting. ``BucketOwnerEnforced`` disables ACLs.
+        public_access_block: public access block in the JSON format of the AWS CLI, as a table or
+            a string.
         tags: tags of the bucket.
         encryption: default encryption of new objects. ``AES256`` requires a master key, and
             ``aws:kms`` requires a KMS key.
         kms_key_id: KMS key for ``aws:kms``. Default: the server's default KMS key.
+        bucket_key_enabled: the ``BucketKeyEnabled`` flag of the default encryption.
         quota_bytes: maximum total size of all versions and unfinished uploads.
         quota_objects: maximum number of versions and unfinished uploads.
         notifications: notification rules.
     """
 
-    name: Annotated[str, AfterValidator(_bucket_name)]
+    name: Annotated[str, AfterValidator(read_name)]
     versioning: bool = False
     object_lock: bool = False
     retention_mode: Literal["GOVERNANCE", "COMPLIANCE"] | None = None
     retention_days: int | None = Field(default=None, ge=1, le=36_500)
+    retention_years: int | None = Field(default=None, ge=1, le=100)
     anonymous: Anonymous = "none"
     policy: Document | None = None
     policy_file: Path | None = None
     lifecycle: Document | None = None
     cors: Document | None = None
+    website: Document | None = None
+    acl: Annotated[dict[str, Any] | str, BeforeValidator(_acl_from_json)] | None = None
+    ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"] | None = None
+    public_access_block: Document | None = None
     tags: dict[str, str] | None = None
     encryption: Literal["AES256", "aws:kms"] | None = None
     kms_key_id: str | None = None
-    quota_bytes: int | None = Field(default=None, ge=0, le=_QUOTA_MAX)
-    quota_objects: int | None = Field(default=None, ge=0, le=_QUOTA_MAX)
+    bucket_key_enabled: bool = False
+    quota_bytes: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
+    quota_objects: int | None = Field(default=None, ge=0, le=QUOTA_MAX)
     notifications: tuple[NotificationDeclaration, ...] = ()
 
     @model_validator(mode="after")
     def _check(self) -> Self:
         _check_mutually_exclusive(self, "anonymous", "policy", "policy_file")
-        if (self.retention_mode is None) != (self.retention_days is None):
-            raise ValueError("set both retention_mode and retention_days, or neither")
+        _check_mutually_exclusive(self, "retention_days", "retention_years")
+        if self.bucket_key_enabled and self.encryption is None:
+            raise ValueError("bucket_key_enabled requires the setting `encryption`")
+        period = "retention_days" if self.retention_years is None else "retention_years"
+        if (self.retention_mode is None) != (getattr(self, period) is None):
+            raise ValueError(f"set both retention_mode and {period}, or neither")
         if self.retention_mode is not None and not self.object_lock:
             raise ValueError(
                 "a default retention period requires Object Lock. Set `object_lock = true`"

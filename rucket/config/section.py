@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr, model_validator
 
-from rucket.config.units import parse_quantity
 from rucket.model.bind_address import parse_bind_address
 from rucket.net.cluster.member_identity import NO_PEER_KEY
+from rucket.validation.units import parse_quantity
 
 _SECRET_LENGTH_MIN: Final = 32
 _PEER_KEY_COUNT_MAX: Final = 4

@@ -24,8 +24,8 @@ from pydantic_settings.exceptions import SettingsError
 from rucket.config.declare import DOCUMENT_KEYS
 from rucket.config.settings import ENVIRONMENT_DELIMITER, ENVIRONMENT_PREFIX, Settings
 from rucket.config.text_files import parse_toml, read_text
-from rucket.config.units import syntax_hint
 from rucket.model.errors import ConfigurationError
+from rucket.validation.units import syntax_hint
 
 if TYPE_CHECKING:
     from pydantic_core import ErrorDetails

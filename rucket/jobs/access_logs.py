@@ -38,9 +38,9 @@ from rucket.model.errors import (
     ServiceUnavailable,
     SlowDown,
 )
+from rucket.policy.requester import LOG_DELIVERY_SERVICE, Requester
 from rucket.ports.jobs import JobName
 from rucket.service.authorization.decision import Reason, decide
-from rucket.service.authorization.requester import LOG_DELIVERY_SERVICE, Requester
 from rucket.service.identity.users import account_id_of
 from rucket.service.s3 import objects
 from rucket.service.s3.new_objects import ObjectDescription, RequestedAcl, new_metadata

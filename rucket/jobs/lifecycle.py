@@ -47,7 +47,6 @@ from rucket.service.s3.lifecycle_rules import (
     BucketRules,
     RankedVersion,
     due_ms,
-    filters_by_key_only,
     matches_prefix,
     rules_of,
 )
@@ -56,6 +55,7 @@ from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_
 from rucket.state.commands import ExaminedVersion
 from rucket.state.object_versions import VERSIONING_ENABLED, name_of
 from rucket.state.revisions import revision_of
+from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -12,7 +12,7 @@ from xml.etree.ElementTree import Element, tostring
 from rucket.model.configurations import LifecycleRule
 from rucket.model.errors import S3Error
 from rucket.model.notifications import is_delivered
-from rucket.wire.s3.validation.configuration_checks import check_lifecycle_rule
+from rucket.validation.lifecycle import check_lifecycle_rule
 from rucket.wire.xml.configurations import read_configuration
 
 if TYPE_CHECKING:

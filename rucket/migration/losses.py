@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.migration.policies import as_list
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -6,9 +6,9 @@ import json
 from typing import Any, Final
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.actions import ACTIONS
-from rucket.service.authorization.bucket_policy import check_policy
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.actions import ACTIONS
+from rucket.policy.bucket_policy import check_policy
+from rucket.policy.wildcards import Pattern
 from rucket.service.minio.policy_translation import is_empty_policy, translate_policy
 from rucket.service.minio.s3_action_translation import matched_by
 

@@ -29,8 +29,8 @@ from rucket.model.errors import (
     SlowDown,
     StorageFullError,
 )
+from rucket.policy.requester import ANONYMOUS
 from rucket.ports.asgi import FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError
-from rucket.service.authorization.requester import ANONYMOUS
 from rucket.service.geo.placement import placement_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
@@ -91,8 +91,8 @@ from rucket.wire.sigv4.canonical_request import SignedRequest
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
 
+    from rucket.policy.requester import Requester
     from rucket.ports.asgi import Application, Receive, Scope, Send
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import Body

@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
+from rucket_platform.settings_file.stack_config import read_topology
 from tests.unit.platform.settings_file.bucket_documents import (
     REFUSED_BY_S3,
     cors,
@@ -29,8 +31,11 @@ if TYPE_CHECKING:
     from tests.support.target import Target
 
 KEYS = {"master_key": "5e" * 32, "kms_keys": [f"first:{'6f' * 32}"]}
+HOOK = {"notifications": {"webhook": [{"name": "hook", "url": "http://127.0.0.1:1/"}]}}
 pytestmark = pytest.mark.parametrize(
-    "target", [pytest.param({"storage": {"encryption": KEYS}}, id="with-keys")], indirect=True
+    "target",
+    [pytest.param({"storage": {"encryption": KEYS}, **HOOK}, id="with-keys")],
+    indirect=True,
 )
 
 EVERYBODY = {"Type": "Group", "URI": "http://acs.amazonaws.com/groups/global/AllUsers"}
@@ -162,3 +167,44 @@ def test_a_resource_notices_what_somebody_changed_and_puts_it_right(
     assert kind.diff(changed.state, inputs) == {"tags": Effect.UPDATE}
     assert healed == as_made
     assert buckets.settings(name, {"versioning": None}) == {"versioning": "Enabled"}
+
+
+def stack_inputs(name: str, **settings: Any) -> dict[str, Any]:
+    node = {"name": "a", "port": 9000, "metrics_port": 9001, "devices": [{"path": "data"}]}
+    region = {"name": "eu", "nodes": [node], "buckets": [{"name": name, **settings}]}
+    (bucket,) = read_topology({"settings": HOOK, "regions": [region]}).regions[0].buckets
+    return {"bucket": name, **bucket.settings}
+
+
+def test_quotas_and_notification_rules_are_applied_refreshed_and_removed(
+    connection, buckets, new_bucket_name
+):
+    kind, admin, name = BucketKind(connection), AdminClient(connection), new_bucket_name
+    rules = [{"target": "hook", "prefix": "a b+", "suffix": ".jpg"}]
+    inputs = stack_inputs(name, quota_bytes="1MiB", quota_objects=0, notifications=rules)
+    _, state = kind.create(inputs)
+    assert kind.read(name, state, inputs).state == inputs
+    assert (admin.quota(name)["max_bytes"], admin.quota(name)["max_objects"]) == (2**20, 0)
+
+    admin.change_quota(name, {"max_objects": None})
+    buckets.configure(name, {"notifications": None})
+    drifted = kind.read(name, state, inputs).state
+    assert kind.diff(drifted, inputs).keys() == {"quota_objects", "notifications"}
+    state = kind.update(name, drifted, inputs)
+    assert kind.read(name, state, inputs).state == inputs
+
+    kind.update(name, state, stack_inputs(name))
+    assert kind.diff(kind.read(name, state, inputs).state, stack_inputs(name)) == {}
+
+
+def test_a_stack_keeps_the_quota_and_rules_that_it_never_declared(connection, new_bucket_name):
+    kind, name = BucketKind(connection), new_bucket_name
+    outside = stack_inputs(name, quota_objects=5, notifications=[{"target": "hook"}])
+    kind.create(outside)
+    inputs = stack_inputs(name)
+
+    refreshed = kind.read(name, kind.create(inputs)[1], inputs).state
+    kind.update(name, refreshed, stack_inputs(name, quota_bytes=100, tags={"team": "web"}))
+
+    assert refreshed == inputs == {"bucket": name}
+    assert kind.read(name, outside, outside).state == outside

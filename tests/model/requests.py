@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rucket.model.errors import S3Error
 from rucket.model.records import Checksum
+from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
-from rucket.service.authorization.requester import Requester
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest
 from rucket.service.reading import ByteSpan, ContentStream

@@ -420,6 +420,14 @@ class AdminClient:
             return False
         return not contents["buckets"] and not contents["users"]
 
+    def quota(self, bucket: str) -> dict[str, Any]:
+        """Return a bucket's quota, including the limits `max_bytes` and `max_objects`."""
+        return self._request("GET", f"/buckets/{quote(bucket, safe='')}/quota")
+
+    def change_quota(self, bucket: str, limits: Mapping[str, object]) -> None:
+        """Change the given limits, and keep the others. None removes a limit."""
+        self._request("PUT", f"/buckets/{quote(bucket, safe='')}/quota", limits)
+
     def find_user(self, name: str) -> UserRecord | None:
         """Return the user with this name, or None if there is no such user."""
         try:

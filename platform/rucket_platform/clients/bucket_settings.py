@@ -217,6 +217,10 @@ def _put_object_lock(client: Client, bucket: str, lock: Any) -> None:
     client.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=lock)
 
 
+def _put_notifications(client: Client, bucket: str, rules: Any) -> None:
+    client.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration=rules)
+
+
 def _remove_default_retention(client: Client, bucket: str) -> None:
     lock = {"ObjectLockEnabled": "Enabled"}
     client.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=lock)
@@ -288,6 +292,11 @@ _SETTINGS: Mapping[str, _Setting] = {
         "put_bucket_website",
         "delete_bucket_website",
         "WebsiteConfiguration",
+    ),
+    "notifications": _Setting(
+        lambda client, bucket: client.get_bucket_notification_configuration(Bucket=bucket),
+        _put_notifications,
+        lambda client, bucket: _put_notifications(client, bucket, {}),
     ),
     "tags": _Setting(
         lambda client, bucket: {

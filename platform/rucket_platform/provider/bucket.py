@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import BUCKET_SETTINGS
+from rucket_platform.topology.model import QUOTA_LIMITS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -51,7 +53,7 @@ class BucketKind:
         with self._buckets() as buckets:
             if not buckets.exists(inputs["bucket"]):
                 _create(buckets, inputs["bucket"])
-            buckets.configure(inputs["bucket"], _declared(inputs))
+            self._configure(buckets, inputs["bucket"], _declared(inputs))
         return inputs["bucket"], dict(inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
@@ -60,7 +62,7 @@ class BucketKind:
             with self._buckets() as buckets:
                 if not buckets.exists(resource_id):
                     return None
-                observed = buckets.settings(resource_id, _declared(inputs))
+                observed = self._observe(buckets, resource_id, _declared(inputs))
         except ServerUnreachable:
             if not state:
                 raise
@@ -72,13 +74,25 @@ class BucketKind:
         """Apply the changed settings. `force_destroy` is stored only in the Pulumi state."""
         changes = {key: inputs.get(key) for key in changed(BUCKET_SETTINGS, state, inputs)}
         with self._buckets() as buckets:
-            buckets.configure(resource_id, changes)
+            self._configure(buckets, resource_id, changes)
         return dict(inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the bucket. A non-empty bucket is deleted only with `force_destroy`."""
         with self._buckets() as buckets:
             buckets.delete(resource_id, force=bool(state.get("force_destroy")))
+
+    def _configure(self, buckets: Buckets, name: str, changes: Properties) -> None:
+        buckets.configure(name, _s3_settings(changes))
+        if limits := {limit: changes[key] for key, limit in QUOTA_LIMITS.items() if key in changes}:
+            AdminClient(require_connection(self._connection)).change_quota(name, limits)
+
+    def _observe(self, buckets: Buckets, name: str, declared: Properties) -> Properties:
+        observed = buckets.settings(name, _s3_settings(declared))
+        if keys := declared.keys() & QUOTA_LIMITS.keys():
+            quota = AdminClient(require_connection(self._connection)).quota(name)
+            observed |= {key: quota.get(QUOTA_LIMITS[key]) for key in keys}
+        return observed
 
     def _buckets(self) -> Buckets:
         return Buckets(require_connection(self._connection))
@@ -95,3 +109,7 @@ def _create(buckets: Buckets, name: str) -> None:
 
 def _declared(inputs: Properties) -> Properties:
     return {key: inputs[key] for key in BUCKET_SETTINGS if inputs.get(key) is not None}
+
+
+def _s3_settings(settings: Properties) -> Properties:
+    return {key: value for key, value in settings.items() if key not in QUOTA_LIMITS}

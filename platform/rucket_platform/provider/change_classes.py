@@ -144,7 +144,13 @@ CHANGES = (
         "Prometheus moves to another host, its existing metrics are not copied.",
     ),
     Change(
-        _field_paths(f"{_REGION}.buckets[]", "name", "force_destroy", *BUCKET_SETTINGS),
+        _field_paths(
+            f"{_REGION}.buckets[]",
+            "name",
+            "force_destroy",
+            *(name for name in BUCKET_SETTINGS if name != "notifications"),
+            *(f"notifications[].{key}" for key in ("target", "events", "prefix", "suffix")),
+        ),
         _IN_PLACE,
         "`up` creates, configures and deletes buckets to match the stack file. To delete or "
         "rename a bucket that is not empty, first set `force_destroy: true` and run `up`.",

@@ -6,7 +6,8 @@ that gives its path.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from botocore.loaders import Loader
 from botocore.model import ListShape, ServiceModel, StringShape, StructureShape
 
+from rucket.model.invalid_field import InvalidField
 from rucket_platform.errors import TopologyError
 
 if TYPE_CHECKING:
@@ -21,6 +23,15 @@ if TYPE_CHECKING:
 
 # The server does not support these newer fields and would silently ignore them, as S3 does.
 _UNSUPPORTED_FIELDS = frozenset({"BlockedEncryptionTypes", "DefaultEventHold"})
+
+
+@contextmanager
+def checking(path: str) -> Iterator[None]:
+    """Report an error from the server's validators as an error in the field at `path`."""
+    try:
+        yield
+    except InvalidField as error:
+        raise TopologyError(error.below(path).path, error.reason) from None
 
 
 def read_document(operation: str, parameter: str, value: object, path: str) -> dict[str, Any]:

@@ -39,7 +39,7 @@ from rucket_platform.topology import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
 _DEFAULT_IMAGE = "rucket:latest"
 _PEM = "-----BEGIN "
@@ -170,6 +170,10 @@ def _monitoring(monitoring: declared.Monitoring) -> Monitoring:
 
 def _region(region: declared.Region, path: str, shared: Settings, substrate: str) -> Region:
     overrides = _settings(region.settings, f"{path}.settings")
+    targets = _notification_targets(region, shared)
+    classes = {
+        name for node in region.nodes for each in node.devices for name in each.storage_classes
+    }
     return Region(
         name=region.name,
         s3_region=region.name if region.s3_region is None else region.s3_region,
@@ -183,7 +187,7 @@ def _region(region: declared.Region, path: str, shared: Settings, substrate: str
         },
         credentials=None if region.credentials is None else Credentials(**dict(region.credentials)),
         buckets=tuple(
-            _bucket(bucket, f"{path}.buckets[{position}]")
+            _bucket(bucket, f"{path}.buckets[{position}]", targets, classes)
             for position, bucket in enumerate(region.buckets)
         ),
         users=tuple(
@@ -249,8 +253,28 @@ def _device(device: declared.Device) -> Device:
     return Device(**dict(device, storage_classes=tuple(device.storage_classes)))
 
 
-def _bucket(bucket: declared.Bucket, path: str) -> Bucket:
-    settings = read_bucket_settings(dict(bucket), path, bucket.name)
+def _notification_targets(region: declared.Region, shared: Settings) -> list[str]:
+    """Return the region's notification targets as `NAME:TYPE`."""
+    common = {**shared.get("notifications", {}), **region.settings.get("notifications", {})}
+    sections = [{**common, **node.settings.get("notifications", {})} for node in region.nodes]
+    return sorted(
+        {
+            f"{table.get('name')}:{kind}"
+            for section in sections or [common]
+            for kind, tables in section.items()
+            if isinstance(tables, list)
+            for table in tables
+            if isinstance(table, dict)
+        }
+    )
+
+
+def _bucket(
+    bucket: declared.Bucket, path: str, targets: Collection[str], classes: Collection[str]
+) -> Bucket:
+    settings = read_bucket_settings(
+        dict(bucket), path, bucket.name, targets=targets, device_classes=classes
+    )
     return Bucket(bucket.name, bucket.force_destroy, settings)
 
 

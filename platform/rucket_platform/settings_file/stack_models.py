@@ -10,6 +10,7 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validator
 
+from rucket.validation.declared_buckets import DEFAULT_EVENTS
 from rucket_platform.settings_file.stack_values import (
     Document,
     Flag,
@@ -147,6 +148,19 @@ class Credentials(Section):
     """The root user's secret access key."""
 
 
+class Notification(Section):
+    """A notification rule of a bucket."""
+
+    target: Text
+    """The name of a target in `settings.notifications`, or `NAME:TYPE` if the name is ambiguous."""
+    events: Texts = DEFAULT_EVENTS
+    """The events to send."""
+    prefix: Text = ""
+    """Send events only for keys with this prefix."""
+    suffix: Text = ""
+    """Send events only for keys with this suffix."""
+
+
 class Bucket(Section):
     """A bucket. Settings that have never been declared are left unchanged on the server."""
 
@@ -178,6 +192,14 @@ class Bucket(Section):
     """The `WebsiteConfiguration` document of the S3 API."""
     tags: Document | None = None
     """The bucket's tags, as a mapping from key to string."""
+    notifications: Sequence[Notification] | None = None
+    """The notification rules. They replace all other rules of the bucket."""
+    quota_bytes: (
+        Annotated[Any, WithJsonSchema({"anyOf": [{"type": "integer"}, {"type": "string"}]})] | None
+    ) = None
+    """The maximum total size of all versions and unfinished uploads, such as `100GiB`."""
+    quota_objects: Integer | None = None
+    """The maximum number of versions and unfinished uploads."""
 
 
 class User(Section):

@@ -79,3 +79,24 @@ class OidcProvider:
 
 def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
+
+
+def with_principal_arns(value: Any, account_id: str, *, is_principal: bool = False) -> Any:
+    """Expand shorthand principals in a trust policy, such as `user/NAME`, to ARNs."""
+    if isinstance(value, list):
+        return [with_principal_arns(item, account_id, is_principal=is_principal) for item in value]
+    if isinstance(value, dict):
+        return {
+            key: with_principal_arns(
+                item, account_id, is_principal=is_principal or key == "Principal"
+            )
+            for key, item in value.items()
+        }
+    if not is_principal or not isinstance(value, str):
+        return value
+    entity_type, _, name = value.partition("/")
+    if entity_type in ("user", "role"):
+        return f"arn:aws:iam::{account_id}:{entity_type}{IAM_PATH}{name}"
+    return (
+        f"arn:aws:iam::{account_id}:{value}" if entity_type in ("root", "oidc-provider") else value
+    )

@@ -33,9 +33,12 @@ SECRET_SETTINGS = (
 )
 """The keys of `rucket.toml` that hold secrets, in any section."""
 
+QUOTA_LIMITS = {"quota_bytes": "max_bytes", "quota_objects": "max_objects"}
+"""The bucket settings that the admin API manages, with their names in that API."""
+
 BUCKET_SETTINGS = (
     *("public_access_block", "ownership", "acl", "policy", "versioning", "object_lock"),
-    *("encryption", "lifecycle", "cors", "website", "tags"),
+    *("encryption", "lifecycle", "cors", "website", "tags", "notifications", *QUOTA_LIMITS),
 )
 """The names of the bucket settings, in an order in which they can safely be applied."""
 

@@ -18,7 +18,7 @@ from rucket.cli.admin.options import (
     print_table,
 )
 from rucket.cli.command_group import command_group
-from rucket.config.units import parse_quantity
+from rucket.validation.units import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -26,8 +26,8 @@ from rucket.cli.admin.options import (
     without_none,
 )
 from rucket.cli.command_group import command_group
-from rucket.config.units import parse_quantity
 from rucket.runtime.system import SystemClock
+from rucket.validation.units import parse_quantity
 
 app = command_group(
     "service-key",

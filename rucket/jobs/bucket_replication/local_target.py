@@ -24,7 +24,8 @@ from rucket.model.errors import (
 )
 from rucket.model.records import REPLICA, ReplicationStatus
 from rucket.model.version_ids import version_id_of
-from rucket.service.authorization.access_control_list import stored_acl
+from rucket.policy.access_control_list import stored_acl
+from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import (
     EMPTY_CONTEXT,
     OWNER_ENFORCED,
@@ -32,7 +33,6 @@ from rucket.service.authorization.decision import (
     decide,
     object_ownership,
 )
-from rucket.service.authorization.requester import Requester
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
     TargetUnavailableError,

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.jobs.bucket_replication.logged_changes import affected_version
+from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide
-from rucket.service.authorization.requester import Requester
 from rucket.service.bucket_replication.notes import (
     FAILURE,
     Failure,

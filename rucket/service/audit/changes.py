@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityWrite
     from rucket.model.records import Record
+    from rucket.policy.requester import Requester
     from rucket.ports.index import IndexReader
-    from rucket.service.authorization.requester import Requester
 
 
 class AuditedRequest(Protocol):

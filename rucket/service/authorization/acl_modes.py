@@ -21,8 +21,8 @@ from rucket.model.configurations import (
     find_configuration,
 )
 from rucket.model.feature_versions import IGNORED_ACLS_VERSION
-from rucket.service.authorization.access_control_list import stored_acl
-from rucket.service.authorization.bucket_policy import read_policy
+from rucket.policy.access_control_list import stored_acl
+from rucket.policy.bucket_policy import read_policy
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 
 if TYPE_CHECKING:

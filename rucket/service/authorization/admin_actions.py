@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.service.authorization.actions import is_admin_action
-from rucket.service.authorization.bucket_policy import Effect
+from rucket.policy.actions import is_admin_action
+from rucket.policy.bucket_policy import Effect
+from rucket.policy.identity_policy import ActionPatterns, read_identity_policy
 from rucket.service.authorization.decision import Decision, Reason, decide_action, enforce
-from rucket.service.authorization.identity_policy import ActionPatterns, read_identity_policy
 
 if TYPE_CHECKING:
+    from rucket.policy.requester import Requester
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceSettings
 
 GRANT_ADMIN_ACTIONS: Final = "admin:GrantAdminActions"

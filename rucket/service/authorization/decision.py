@@ -44,28 +44,28 @@ from rucket.model.configurations import (
 )
 from rucket.model.errors import AccessDenied
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.service.authorization.access_control_list import stored_acl
-from rucket.service.authorization.actions import (
+from rucket.policy.access_control_list import stored_acl
+from rucket.policy.actions import (
     BUCKET_PERMISSIONS,
     OBJECT_PERMISSIONS,
 )
-from rucket.service.authorization.bucket_policy import Effect, PrincipalMatch, read_policy
-from rucket.service.authorization.condition_keys import BUCKET_TAGS, EXISTING_TAG
-from rucket.service.authorization.identity_policy import (
+from rucket.policy.bucket_policy import Effect, PrincipalMatch, read_policy
+from rucket.policy.condition_keys import BUCKET_TAGS, EXISTING_TAG
+from rucket.policy.identity_policy import (
     decide_by_policies,
     is_unconditionally_allowed,
 )
-from rucket.service.authorization.policy_conditions import ContextWithValues
-from rucket.service.authorization.requester import Requester, SessionKind
+from rucket.policy.policy_conditions import ContextWithValues
+from rucket.policy.requester import Requester, SessionKind
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.authorization.access_control_list import Grant
-    from rucket.service.authorization.bucket_policy import Statement
-    from rucket.service.authorization.policy_conditions import ConditionContext
-    from rucket.service.authorization.requester import NamedPolicy
+    from rucket.policy.access_control_list import Grant
+    from rucket.policy.bucket_policy import Statement
+    from rucket.policy.policy_conditions import ConditionContext
+    from rucket.policy.requester import NamedPolicy
 
 OWNER_ENFORCED = "BucketOwnerEnforced"
 OWNER_PREFERRED = "BucketOwnerPreferred"

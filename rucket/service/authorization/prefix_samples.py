@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.configurations import POLICY
-from rucket.service.authorization.bucket_policy import Effect, read_policy
-from rucket.service.authorization.condition_keys import EXISTING_TAG
-from rucket.service.authorization.identity_policy import read_identity_policy
-from rucket.service.authorization.policy_conditions import lookup
+from rucket.policy.bucket_policy import Effect, read_policy
+from rucket.policy.condition_keys import EXISTING_TAG
+from rucket.policy.identity_policy import read_identity_policy
+from rucket.policy.policy_conditions import lookup
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.model.records import BucketInfo
-    from rucket.service.authorization.bucket_policy import Statement
+    from rucket.policy.bucket_policy import Statement
     from rucket.service.authorization.decision import Access
 
 _FILLER: Final = "\udfff"

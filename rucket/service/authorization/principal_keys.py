@@ -9,13 +9,13 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from rucket.service.authorization.policy_conditions import ROOT_NAME
-from rucket.service.authorization.requester import SessionKind
+from rucket.policy.policy_conditions import ROOT_NAME
+from rucket.policy.requester import SessionKind
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.service.authorization.requester import Requester, WebIdentity
+    from rucket.policy.requester import Requester, WebIdentity
 
 _PRINCIPAL_TAG: Final = "aws:principaltag/"
 _SECOND_MS: Final = 1000

@@ -6,9 +6,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.service.authorization.actions import ACTIONS, is_admin_action
+from rucket.policy.actions import ACTIONS, is_admin_action
+from rucket.policy.bucket_policy import Effect, PrincipalMatch
+from rucket.policy.identity_policy import decide_by_policies
+from rucket.policy.policy_conditions import ROOT_NAME, ContextWithValues
+from rucket.policy.requester import Session, SessionKind
 from rucket.service.authorization.admin_actions import ADMIN_RESOURCE, decide_admin_action
-from rucket.service.authorization.bucket_policy import Effect, PrincipalMatch
 from rucket.service.authorization.decision import (
     BUCKET_POLICY,
     Access,
@@ -17,17 +20,14 @@ from rucket.service.authorization.decision import (
     ResourceVerdict,
     apply_requester_policies,
 )
-from rucket.service.authorization.identity_policy import decide_by_policies
-from rucket.service.authorization.policy_conditions import ROOT_NAME, ContextWithValues
 from rucket.service.authorization.principal_keys import PrincipalContext
-from rucket.service.authorization.requester import Session, SessionKind
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.service.authorization.bucket_policy import BucketPolicy
-    from rucket.service.authorization.policy_conditions import ConditionContext
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.bucket_policy import BucketPolicy
+    from rucket.policy.policy_conditions import ConditionContext
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceSettings
 
 _S3_ACTIONS: Final = {action.lower(): action for action in ACTIONS}

@@ -9,22 +9,16 @@ Source: IAM User Guide, "AWS JSON policy elements: Principal" and "Policy evalua
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.bucket_policy import (
-    BucketPolicy,
+from rucket.policy.bucket_policy import (
     Effect,
     Statement,
-    check_unicode,
-    conditions_of,
-    effect_of,
-    element_or_negation,
-    parse_string_list,
-    principals_of,
-    read_statements,
 )
-from rucket.service.authorization.condition_keys import is_identity_policy_key
+from rucket.policy.policy_conditions import ContextWithValues, lookup
+from rucket.policy.requester import principal_name
+from rucket.policy.shared_issuers import find_unrestricted_issuer
+from rucket.policy.trust_document import parse_trust_policy
 from rucket.service.authorization.decision import (
     EMPTY_CONTEXT,
     Decision,
@@ -33,51 +27,19 @@ from rucket.service.authorization.decision import (
     apply_requester_policies,
     enforce,
 )
-from rucket.service.authorization.identity_policy import DOCUMENT_SIZE_BYTES_MAX, ActionPatterns
-from rucket.service.authorization.policy_conditions import ContextWithValues, lookup
 from rucket.service.authorization.principal_keys import claim_values
-from rucket.service.authorization.requester import principal_name
-from rucket.service.authorization.shared_issuers import find_unrestricted_issuer
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rucket.policy.requester import WebIdentity
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import WebIdentity
 
 TRUST_POLICY: Final = "trust-policy"
 """The label for the trust policy in authorization decisions."""
 
-_ELEMENTS: Final = frozenset("Sid Effect Principal Action NotAction Condition".split())
 _CACHED_POLICIES_MAX: Final = 1024
 _ACCOUNT_FIELD: Final = 4
-
-
-def check_trust_policy(document: bytes) -> BucketPolicy:
-    """Parses and validates a trust policy before it is stored.
-
-    Raises:
-        MalformedPolicy: The document is invalid. The message gives the reason.
-    """
-    if len(document) > DOCUMENT_SIZE_BYTES_MAX:
-        raise MalformedPolicy(f"A policy must not exceed {DOCUMENT_SIZE_BYTES_MAX} bytes.")
-    policy = _parse(document)
-    check_unicode(document)
-    for statement in policy.statements:
-        assert isinstance(statement.actions, ActionPatterns)
-        for text in statement.actions.texts:
-            if not text.lower().startswith(("sts:", "*")):
-                raise MalformedPolicy(f"A trust policy may only contain STS actions, not {text}.")
-        for condition in statement.conditions:
-            if not is_identity_policy_key(condition.key):
-                raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
-    if issuer := find_unrestricted_issuer(policy):
-        raise MalformedPolicy(
-            f"The trust policy admits tokens that anyone can get from {issuer.host}. In each Allow "
-            f"statement for this provider, test {issuer.host}:sub with StringEquals or StringLike. "
-            f"Name the owner before any wildcard, as in {issuer.example_subject}"
-        )
-    return policy
 
 
 def trusts_any_repository(document: bytes) -> bool:
@@ -171,35 +133,4 @@ def _decision_by(statement: Statement | None) -> Decision:
     return Decision(is_allowed, reason, statement, policy=TRUST_POLICY)
 
 
-def _parse(document: bytes) -> BucketPolicy:
-    items, has_variables = read_statements(document)
-    return BucketPolicy(
-        [
-            _statement(number, item, has_variables=has_variables)
-            for number, item in enumerate(items, start=1)
-        ]
-    )
-
-
-_read: Final = lru_cache(maxsize=_CACHED_POLICIES_MAX)(_parse)
-
-
-def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Statement:
-    if unknown := item.keys() - _ELEMENTS:
-        raise MalformedPolicy(f"A trust policy cannot contain {min(unknown)}.")
-    if "Principal" not in item:
-        raise MalformedPolicy("Every statement of a trust policy must contain a Principal.")
-    actions, excludes_actions = element_or_negation(item, "Action")
-    return Statement(
-        number,
-        item.get("Sid") or "",
-        effect_of(item),
-        principals_of(item["Principal"]),
-        excludes_principals=False,
-        actions=ActionPatterns(parse_string_list(actions, "Action"), grants=False),
-        excludes_actions=excludes_actions,
-        # The statement always covers its role, which equals an empty NotResource.
-        resources=(),
-        excludes_resources=True,
-        conditions=conditions_of(item, has_variables=has_variables),
-    )
+_read: Final = lru_cache(maxsize=_CACHED_POLICIES_MAX)(parse_trust_policy)

@@ -18,9 +18,9 @@ from rucket.model.errors import AccessDenied, InvalidRequest
 from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.replication import REPLICATION, DestinationBucket, StoredReplication
-from rucket.service.authorization.access_control_list import canned_acl, stored_acl
+from rucket.policy.access_control_list import canned_acl, stored_acl
+from rucket.policy.condition_keys import EXISTING_TAG
 from rucket.service.authorization.acl_modes import acl_mode
-from rucket.service.authorization.condition_keys import EXISTING_TAG
 from rucket.service.authorization.decision import authorize_account, decide, decide_action
 from rucket.service.authorization.prefix_samples import prefix_samples
 from rucket.service.authorization.trust_policy import trusts_service
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
     from rucket.model.delegation import Delegation
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.model.replication import ReplicationConfiguration, ReplicationRule
+    from rucket.policy.policy_conditions import ConditionContext
     from rucket.service.authorization.decision import Access, Decision
-    from rucket.service.authorization.policy_conditions import ConditionContext
     from rucket.service.bucket_replication.targets import SourceVersion
     from rucket.service.context import ServiceContext
 

@@ -23,10 +23,13 @@ async def warn_about_enabled_acls(context: ServiceContext, declarations: Declara
     upload_buckets = {each.name for each in declarations.buckets if each.accepts_anonymous_uploads}
     if not (affects_all or upload_buckets):
         return
+    chosen = {each.name for each in declarations.buckets if each.chooses_acl_mode}
     names = [
         bucket.name
         async for bucket in iter_buckets(context)
-        if (affects_all or bucket.name in upload_buckets) and acl_mode(bucket) == "enabled"
+        if (affects_all or bucket.name in upload_buckets)
+        and acl_mode(bucket) == "enabled"
+        and bucket.name not in chosen
     ]
     for start in range(0, len(names), _NAMES_PER_LINE):
         _logger.warning(

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import json
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.model.configurations import (
+    ACL,
     OBJECT_LOCK,
+    OWNERSHIP,
     POLICY,
     PUBLIC_ACCESS_BLOCK,
+    OwnershipControls,
     PublicAccessBlock,
+    decode_configuration,
     encode_configuration,
     find_configuration,
 )
-from rucket.model.errors import BucketAlreadyOwnedByYou
+from rucket.model.errors import BucketAlreadyOwnedByYou, InvalidArgument
 from rucket.model.names import check_bucket_name
+from rucket.policy.access_control_list import AccessControlList, Grant, stored_acl
 from rucket.service.authorization.acl_modes import with_acls_ignored
+from rucket.service.authorization.decision import OWNER_ENFORCED
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.declarations.plan import Review, Step
+from rucket.service.identity.users import is_user
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.service.s3.new_objects import (
     CUSTOMER_KEYS_BLOCKED,
@@ -32,11 +39,9 @@ from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import DeclaredBucket
-
-_ONLY_ACLS_BLOCKED: Final = PublicAccessBlock(block_public_acls=True, ignore_public_acls=True)
 
 
 def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBucket) -> Review:
@@ -64,6 +69,11 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
         else:
             put = partial(put_configuration, context, bucket, name, document)
             review.steps.append(Step(f"the {name} configuration", put))
+    # A missing grant may have been revoked, so the ACL of an existing bucket is never changed.
+    if declared.acl is not None and _stored_grants(bucket) != set(
+        _with_owner(declared.acl, bucket.owner_id).grants
+    ):
+        review.differences.append("The bucket's ACL does not match the declaration.")
     return review
 
 
@@ -77,6 +87,12 @@ def _blocking_reason(bucket: BucketInfo, declared: DeclaredBucket, name: str) ->
     """Returns why a missing configuration must not be added, or an empty string."""
     if name == OBJECT_LOCK and bucket.versioning not in ("", VERSIONING_ENABLED):
         return "Object Lock cannot be enabled while versioning is suspended."
+    if name == OWNERSHIP and any(
+        each.grantee_id != bucket.owner_id for each in _stored_grants(bucket)
+    ):
+        (rule,) = decode_configuration(OwnershipControls, declared.documents[name]).rule
+        if rule.object_ownership == OWNER_ENFORCED:
+            return "ACLs cannot be disabled while the bucket's ACL grants access to others."
     if name == POLICY and declared.is_public:
         block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
         if block is not None and block.block_public_policy:
@@ -89,13 +105,18 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     bucket without its lock or policy.
     """
     uses_aws_defaults = context.settings.uses_aws_bucket_defaults
+    ownership = "ObjectWriter" if uses_aws_defaults and declared.has_grants else ""
     defaults = configurations_of_new_bucket(
-        root.canonical_id, NO_ACL, "", is_locked=False, uses_aws_defaults=uses_aws_defaults
+        root.canonical_id, NO_ACL, ownership, is_locked=False, uses_aws_defaults=uses_aws_defaults
     )
-    if uses_aws_defaults and declared.is_public:
-        defaults[PUBLIC_ACCESS_BLOCK] = encode_configuration(_ONLY_ACLS_BLOCKED)
-    if context.settings.new_buckets_ignore_acls or (
-        declared.accepts_anonymous_uploads and not uses_aws_defaults
+    if uses_aws_defaults:
+        defaults[PUBLIC_ACCESS_BLOCK] = encode_configuration(_default_block(declared))
+    if declared.acl is not None and declared.has_grants:
+        _check_grantees(context, declared.acl)
+        defaults[ACL] = encode_configuration(_with_owner(declared.acl, root.canonical_id))
+    if not declared.chooses_acl_mode and (
+        context.settings.new_buckets_ignore_acls
+        or (declared.accepts_anonymous_uploads and not uses_aws_defaults)
     ):
         defaults = with_acls_ignored(defaults, context.index.read(cluster_version))
     command = CreateBucket(
@@ -109,3 +130,33 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     )
     if committed(await context.commits.commit(command)).existed:
         raise BucketAlreadyOwnedByYou(BucketName=declared.name)
+
+
+def _default_block(declared: DeclaredBucket) -> PublicAccessBlock:
+    """Blocks each kind of public access that the declaration does not ask for."""
+    blocks_acls = declared.acl is None or not declared.acl.is_public
+    return PublicAccessBlock(
+        block_public_acls=blocks_acls,
+        ignore_public_acls=blocks_acls,
+        block_public_policy=not declared.is_public,
+        restrict_public_buckets=not declared.is_public,
+    )
+
+
+def _stored_grants(bucket: BucketInfo) -> set[Grant]:
+    return set(stored_acl(bucket.configurations.get(ACL), bucket.owner_id).grants)
+
+
+def _with_owner(acl: AccessControlList, owner_id: str) -> AccessControlList:
+    return AccessControlList(
+        tuple(dict.fromkeys((*acl.grants, *stored_acl(None, owner_id).grants)))
+    )
+
+
+def _check_grantees(context: ServiceContext, acl: AccessControlList) -> None:
+    with context.index.snapshot() as snapshot:
+        for grant in acl.grants:
+            if grant.grantee_id and not is_user(context.settings, snapshot, grant.grantee_id):
+                raise InvalidArgument(
+                    f"The ACL names {grant.grantee_id}, which is not an account's canonical ID."
+                )

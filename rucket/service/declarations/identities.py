@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityWrite
     from rucket.model.records import AccessKey, User
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import DeclaredGroup, DeclaredPolicy, DeclaredUser
     from rucket.service.identity.user_administration import NewAccessKey

@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import POLICY
+from rucket.model.configurations import ACL, OWNERSHIP, POLICY
 from rucket.model.declared_items import DeclaredGrants, DeclaredItems
-from rucket.service.authorization.bucket_policy import Effect, read_policy
+from rucket.policy.bucket_policy import Effect, read_policy
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
+    from rucket.policy.access_control_list import AccessControlList
     from rucket.service.identity.user_administration import NewAccessKey
 
 
@@ -22,12 +23,24 @@ class DeclaredBucket:
     Attributes:
         documents: The configurations in their stored form, keyed as in `BucketInfo.configurations`.
         is_public: Whether the declared policy grants access to everyone.
+        acl: The grants that a new bucket gets in addition to the owner's full control.
     """
 
     name: str
     is_versioned: bool = False
     documents: Mapping[str, bytes] = field(default_factory=dict)
     is_public: bool = False
+    acl: AccessControlList | None = None
+
+    @property
+    def has_grants(self) -> bool:
+        """Whether the declared ACL is anything other than private."""
+        return self.acl is not None and bool(self.acl.grants)
+
+    @property
+    def chooses_acl_mode(self) -> bool:
+        """Whether the declaration decides if ACLs apply, instead of the server's defaults."""
+        return self.has_grants or OWNERSHIP in self.documents
 
     @property
     def accepts_anonymous_uploads(self) -> bool:
@@ -79,7 +92,10 @@ class Declarations:
     def by_name(self) -> DeclaredItems:
         """Returns the declarations in the form that requests are checked against."""
         return DeclaredItems(
-            {each.name: frozenset(each.documents) for each in self.buckets},
+            {
+                each.name: frozenset([*each.documents, ACL] if each.has_grants else each.documents)
+                for each in self.buckets
+            },
             {each.name.lower(): each.document for each in self.policies},
             {each.name.lower(): DeclaredGrants(each.policies) for each in self.groups},
             {

@@ -24,9 +24,9 @@ from rucket.model.errors import (
     UserAlreadyExists,
 )
 from rucket.model.records import AccessKey, IamUser, User
+from rucket.policy.bucket_policy import check_keys_for_version
+from rucket.policy.identity_policy import check_identity_policy
 from rucket.ports.index import Table
-from rucket.service.authorization.bucket_policy import check_keys_for_version
-from rucket.service.authorization.identity_policy import check_identity_policy
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.iam_commits import (
@@ -73,7 +73,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
     from rucket.model.entities import EntityKey, EntityWrite
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
 
 _ATTEMPTS_MAX: Final = 10

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.model.entities import EntityWrite
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.state.iam.lookups import ResolvedRecord
 

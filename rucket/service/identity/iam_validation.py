@@ -16,8 +16,8 @@ from rucket.model.errors import (
     MalformedPolicyDocument,
     ValidationError,
 )
-from rucket.service.authorization.identity_policy import check_identity_policy
-from rucket.service.authorization.trust_policy import check_trust_policy
+from rucket.policy.identity_policy import check_identity_policy
+from rucket.policy.trust_document import check_trust_policy
 from rucket.state.iam import quotas
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from rucket.policy.requester import Identity, NamedPolicy
 from rucket.service.authorization.managed_policies import DENY_ALL, MANAGED_POLICIES
-from rucket.service.authorization.requester import Identity, NamedPolicy
 from rucket.state.iam import kinds
 from rucket.state.iam.kinds import is_built_in, values_of
 from rucket.state.iam.lookups import find_record, find_referenced

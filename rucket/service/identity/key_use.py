@@ -21,9 +21,9 @@ from rucket.state.key_uses import KEY_USE, KeyUse, instance_of, is_newer_use
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.ports.tasks import Promise
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
 
 _MINUTE_MS: Final = 60_000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
+from rucket.policy.requester import Requester
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
-from rucket.service.authorization.requester import Requester
 from rucket.service.identity.identities import granted_by, identity_of_role
 from rucket.service.identity.users import enabled_root, requester_by_id
 from rucket.state.iam.kinds import RecordType

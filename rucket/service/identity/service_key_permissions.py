@@ -23,8 +23,8 @@ from rucket.service.authorization.admin_actions import (
 from rucket.service.authorization.decision import Decision, Reason, decide_action, enforce
 
 if TYPE_CHECKING:
+    from rucket.policy.requester import Requester
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceSettings
 
 _GRANTING: Final = frozenset({"admin:CreateServiceKey", "admin:UpdateServiceKey"})

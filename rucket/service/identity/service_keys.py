@@ -15,8 +15,8 @@ from rucket.model.errors import (
     MalformedPolicy,
 )
 from rucket.model.feature_versions import SERVICE_KEYS_VERSION
+from rucket.policy.identity_policy import check_identity_policy
 from rucket.ports.index import Table
-from rucket.service.authorization.identity_policy import check_identity_policy
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.service_key_secrets import seal_secret
 from rucket.service.identity.user_administration import check_field

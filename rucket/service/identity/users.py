@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from rucket.model.records import User
-from rucket.service.authorization.requester import NamedPolicy, Requester, Session, SessionKind
+from rucket.policy.requester import NamedPolicy, Requester, Session, SessionKind
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.wildcards import Pattern
 
 CHOOSE_ACCESS_KEY: Final = "admin:ChooseAccessKey"
 """The action that permits choosing the ID and the secret of an IAM user's access key."""

@@ -6,10 +6,10 @@ import re
 from typing import Any, Final
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.actions import OBJECT_ACTIONS
-from rucket.service.authorization.bucket_policy import element_or_negation, parse_string_list
-from rucket.service.authorization.condition_keys import PROVIDED_KEYS, TAG_KEYS
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.actions import OBJECT_ACTIONS
+from rucket.policy.bucket_policy import element_or_negation, parse_string_list
+from rucket.policy.condition_keys import PROVIDED_KEYS, TAG_KEYS
+from rucket.policy.wildcards import Pattern
 from rucket.service.minio.s3_action_translation import matched_by
 
 _VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from rucket.model.errors import MalformedPolicy
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.service.authorization.actions import ACTIONS, BUCKET_ACTIONS, is_admin_action
-from rucket.service.authorization.bucket_policy import (
+from rucket.policy.actions import ACTIONS, BUCKET_ACTIONS, is_admin_action
+from rucket.policy.bucket_policy import (
     Effect,
     effect_of,
     element_or_negation,
     parse_string_list,
 )
-from rucket.service.authorization.identity_policy import check_identity_policy
+from rucket.policy.identity_policy import check_identity_policy
 from rucket.service.minio import admin_action_translation as admin
 from rucket.service.minio import s3_action_translation as s3
 from rucket.service.minio.key_translation import KeyTranslation

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.service.authorization.actions import ACTIONS
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.actions import ACTIONS
+from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

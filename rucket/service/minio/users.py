@@ -38,7 +38,7 @@ from rucket.state.users.user_view import find_user_by_id
 
 if TYPE_CHECKING:
     from rucket.model.records import User
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_+.@-]{3,64}")

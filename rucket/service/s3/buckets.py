@@ -22,8 +22,8 @@ from rucket.model.errors import (
     NoSuchBucket,
 )
 from rucket.model.names import check_bucket_name
+from rucket.policy.access_control_list import stored_acl
 from rucket.ports.index import Table
-from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import with_acls_ignored
 from rucket.service.authorization.decision import (
     authorize,
@@ -53,9 +53,9 @@ if TYPE_CHECKING:
 
     from rucket.model.configurations import Tagging
     from rucket.model.records import BucketInfo
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.s3.new_objects import RequestedAcl
 

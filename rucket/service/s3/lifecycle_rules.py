@@ -16,6 +16,7 @@ from rucket.model.configurations import LIFECYCLE, StoredLifecycle, decode_confi
 from rucket.model.dates import parse_iso8601
 from rucket.model.hlc import physical_ms_of
 from rucket.model.storage_classes import ARCHIVE_CLASSES
+from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -169,19 +170,6 @@ def matches_prefix(rule: LifecycleRule, key: str) -> bool:
     and_filter = found.and_
     return key.startswith(found.prefix or "") and (
         and_filter is None or key.startswith(and_filter.prefix or "")
-    )
-
-
-def filters_by_key_only(rule: LifecycleRule) -> bool:
-    """Returns whether a rule filters by key only.
-
-    Only such rules can match incomplete uploads, which do not have tags or a size yet.
-    """
-    found = rule.filter
-    return found is None or not any(
-        part.tag or (part.object_size_greater_than, part.object_size_less_than) != (None, None)
-        for part in (found, found.and_)
-        if part is not None
     )
 
 

@@ -31,7 +31,7 @@ from rucket.model.errors import (
 from rucket.model.feature_versions import RELEASED_HOLDS_VERSION
 from rucket.model.records import REPLICA, ObjectMetadata, ReplicationStatus, Retention
 from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
-from rucket.service.authorization.access_control_list import (
+from rucket.policy.access_control_list import (
     AccessControlList,
     Grant,
     canned_acl,
@@ -46,7 +46,7 @@ from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
 
 BUCKET_OWNER_FULL_CONTROL = "bucket-owner-full-control"

@@ -20,7 +20,7 @@ from rucket.model.configurations import (
     find_configuration,
 )
 from rucket.model.replication import REPLICATION
-from rucket.service.authorization.access_control_list import stored_acl
+from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.state.entities import is_denial
 from rucket.state.rows import find_bucket

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import POLICY
-from rucket.service.authorization.bucket_policy import read_policy
+from rucket.policy.bucket_policy import read_policy
 from rucket.service.identity.users import derived_account_id
 from rucket.state.rows import find_user, find_user_name
 

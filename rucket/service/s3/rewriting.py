@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Retention
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
 
 

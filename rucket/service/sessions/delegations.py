@@ -9,16 +9,16 @@ import msgspec
 
 from rucket.model.delegation import Delegation, Delegator
 from rucket.model.errors import AccessDenied
+from rucket.policy.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import PrincipalContext, claim_values
-from rucket.service.authorization.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
 from rucket.service.identity.service_key_permissions import user_id_of
 from rucket.service.identity.users import SERVICE_KEY_POLICY, find_credentials
 from rucket.service.sessions.revocation import newest_subject_revocation
 
 if TYPE_CHECKING:
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
 
 _RECORDED_KEYS: Final = """

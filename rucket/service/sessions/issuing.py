@@ -23,9 +23,9 @@ from rucket.state.iam.trust import trust_policy_of
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.service.sessions.session_requests import SessionRequest
     from rucket.service.sessions.tokens import SealedSession, SessionClaims

@@ -33,8 +33,8 @@ from rucket.state.session_kinds import REVOCATION
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.service.sessions.tokens import Link, SessionClaims, WebOrigin
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidToken
-from rucket.service.authorization.requester import (
+from rucket.policy.requester import (
     Identity,
     NamedPolicy,
     Requester,

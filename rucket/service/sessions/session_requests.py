@@ -12,7 +12,7 @@ from typing import Final
 
 from rucket.model.errors import MalformedPolicy, MalformedPolicyDocument, ValidationError
 from rucket.model.session_names import SESSION_NAME
-from rucket.service.authorization.identity_policy import check_identity_policy
+from rucket.policy.identity_policy import check_identity_policy
 
 POLICY_LENGTH_MAX: Final = 2048
 POLICY_ARNS_MAX: Final = 10

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from starlette.requests import Request
 
     from rucket.model.records import BucketInfo
+    from rucket.policy.requester import Requester
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument, MalformedPolicy, NoSuchUser
-from rucket.service.authorization.actions import ACTIONS
-from rucket.service.authorization.bucket_policy import check_keys_for_version, check_policy
+from rucket.policy.actions import ACTIONS
+from rucket.policy.bucket_policy import check_keys_for_version, check_policy
+from rucket.policy.identity_policy import ActionPatterns, check_identity_policy
+from rucket.policy.trust_document import check_trust_policy
 from rucket.service.authorization.decision import authorize_action
-from rucket.service.authorization.identity_policy import ActionPatterns, check_identity_policy
-from rucket.service.authorization.trust_policy import check_trust_policy
 from rucket.service.identity.users import find_requester
 from rucket.service.s3.buckets import head_bucket
 from rucket.state.cluster_version import cluster_version
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-    from rucket.service.authorization.bucket_policy import BucketPolicy
+    from rucket.policy.bucket_policy import BucketPolicy
     from rucket.service.context import ServiceContext
 
 _S3_ACTIONS: Final = frozenset(map(str.lower, {*ACTIONS, "s3:ListAllMyBuckets"}))

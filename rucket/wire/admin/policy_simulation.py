@@ -13,11 +13,11 @@ import msgspec
 from rucket.model.configurations import POLICY
 from rucket.model.errors import InvalidArgument, NoSuchUser
 from rucket.model.version_ids import parse_version_id
-from rucket.service.authorization.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
-from rucket.service.authorization.bucket_policy import check_policy
+from rucket.policy.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
+from rucket.policy.bucket_policy import check_policy
+from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import Decision, decide
 from rucket.service.authorization.explanations import explain
-from rucket.service.authorization.requester import ANONYMOUS
 from rucket.service.identity.users import account_id_of, find_requester
 from rucket.service.s3.buckets import existing_bucket
 from rucket.state.object_versions import find_version

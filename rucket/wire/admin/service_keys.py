@@ -30,9 +30,9 @@ from rucket.wire.http.timestamps import format_iso8601
 if TYPE_CHECKING:
     from starlette.requests import Request
 
+    from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.state.service_keys import ServiceKey
 

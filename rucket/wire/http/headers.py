@@ -16,6 +16,7 @@ from rucket.model.errors import (
     InvalidRedirectLocation,
     InvalidRequest,
 )
+from rucket.model.header_values import is_header_value
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -115,11 +116,6 @@ def response_overrides(parameters: QueryParameters, *, is_anonymous: bool) -> di
             )
         overrides.setdefault(header, value.encode("utf-8"))
     return overrides
-
-
-def is_header_value(value: str) -> bool:
-    """Whether `value` contains no control characters other than tab."""
-    return all(character >= " " or character == "\t" for character in value) and "\x7f" not in value
 
 
 def parse_number(text: str, digits_max: int = 19) -> int | None:

@@ -20,7 +20,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument, InvalidRequest
-from rucket.wire.http.headers import is_header_value
+from rucket.model.header_values import is_header_value
 from rucket.wire.http.percent_encoding import decoded_parameters
 
 if TYPE_CHECKING:

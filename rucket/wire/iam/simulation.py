@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidInput, MalformedPolicy, ValidationError
-from rucket.service.authorization.bucket_policy import read_policy
+from rucket.policy.bucket_policy import read_policy
+from rucket.policy.identity_policy import check_identity_policy
+from rucket.policy.requester import Identity, NamedPolicy, Requester
 from rucket.service.authorization.decision import BUCKET_POLICY
-from rucket.service.authorization.identity_policy import check_identity_policy
-from rucket.service.authorization.requester import Identity, NamedPolicy, Requester
 from rucket.service.authorization.simulation import Scenario, evaluate
 from rucket.service.identity.principals import (
     BUILT_IN_PREFIX,
@@ -25,7 +25,7 @@ from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.subjects import authorize_for, find_subject, not_found
 
 if TYPE_CHECKING:
-    from rucket.service.authorization.bucket_policy import BucketPolicy
+    from rucket.policy.bucket_policy import BucketPolicy
     from rucket.service.authorization.simulation import Evaluation
     from rucket.wire.iam.call import Call, Value
 

@@ -52,7 +52,7 @@ from rucket.wire.sigv4.canonical_request import SignedRequest, canonical_query
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.minio.call import Route

@@ -30,7 +30,7 @@ from rucket.wire.minio.unsupported import unsupported_error
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.state.service_keys import ServiceKey
     from rucket.wire.minio.call import AdminCall
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import AccessDenied
-from rucket.service.authorization.requester import ANONYMOUS, Requester
+from rucket.policy.requester import ANONYMOUS, Requester
 from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials

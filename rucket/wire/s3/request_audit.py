@@ -24,9 +24,9 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from rucket.policy.requester import Requester, Session
     from rucket.service.audit.changes import AuditedRequest
     from rucket.service.audit.request_queue import RequestQueue
-    from rucket.service.authorization.requester import Requester, Session
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
 

@@ -15,7 +15,7 @@ from rucket.state.authorization_epoch import authorization_epoch
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.authentication import Authenticated
 

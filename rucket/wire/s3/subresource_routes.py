@@ -43,7 +43,6 @@ from rucket.wire.s3.operations.bucket_versioning import get_bucket_versioning, p
 from rucket.wire.s3.protocol.operation import Route
 from rucket.wire.s3.validation import configuration_checks as checks
 from rucket.wire.s3.validation.log_permissions import authorize_logging
-from rucket.wire.s3.validation.website_checks import check_website
 
 if TYPE_CHECKING:
     from rucket.wire.xml.reader import Element
@@ -144,7 +143,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         name=kinds.WEBSITE,
         kind=kinds.WebsiteConfiguration,
         root="WebsiteConfiguration",
-        check=check_website,
+        check=checks.check_website,
         not_found_error=errors.NoSuchWebsiteConfiguration,
     ),
 }

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 
 from rucket.config.settings import Settings
 from rucket.config.storage import ScrubSettings, SyncSettings, WalSettings
-from rucket.config.units import parse_quantity, unit_of
+from rucket.validation.units import parse_quantity, unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,7 +7,7 @@ expanded to ARNs here, because only the server knows the account ID.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rucket_platform.provider.iam.attributes import (
     Permissions,
@@ -16,6 +16,7 @@ from rucket_platform.provider.iam.attributes import (
 )
 from rucket_platform.provider.iam.record import IamRecordKind
 from rucket_platform.topology import IAM_PATH
+from rucket_platform.topology.iam_model import with_principal_arns
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -39,7 +40,7 @@ class IamRoleKind(IamRecordKind):
         return None if found is None else dict(found["Role"])
 
     def _create(self, iam: IamClient, inputs: Properties) -> Properties:
-        trust = json.dumps(_with_arns(inputs["trust_policy"], iam.account_id))
+        trust = json.dumps(with_principal_arns(inputs["trust_policy"], iam.account_id))
         created = iam.call(
             "create_role", RoleName=inputs["role"], Path=IAM_PATH, AssumeRolePolicyDocument=trust
         )
@@ -48,7 +49,7 @@ class IamRoleKind(IamRecordKind):
     def _observe(self, iam: IamClient, record: Properties, inputs: Properties) -> Properties:
         permissions = Permissions(iam, "role", record["RoleName"])
         stored, declared = record["AssumeRolePolicyDocument"], inputs.get("trust_policy")
-        is_declared = _with_arns(declared, iam.account_id) == stored
+        is_declared = with_principal_arns(declared, iam.account_id) == stored
         return {
             "trust_policy": declared if is_declared else stored,
             "max_session_s": record["MaxSessionDuration"],
@@ -65,7 +66,7 @@ class IamRoleKind(IamRecordKind):
         # A boundary is set before the policies that it limits, and removed after them.
         if boundary is not None:
             permissions.put_boundary(boundary)
-        trust = json.dumps(_with_arns(inputs["trust_policy"], iam.account_id))
+        trust = json.dumps(with_principal_arns(inputs["trust_policy"], iam.account_id))
         iam.call("update_assume_role_policy", RoleName=name, PolicyDocument=trust)
         iam.call(
             "update_role",
@@ -85,22 +86,3 @@ class IamRoleKind(IamRecordKind):
         permissions.apply_attached(())
         permissions.apply_inline(None)
         iam.call_if_exists("delete_role", RoleName=name)
-
-
-def _with_arns(value: Any, account_id: str, *, is_principal: bool = False) -> Any:
-    """Expand shorthand principals in a trust policy, such as `user/NAME`, to ARNs."""
-    if isinstance(value, list):
-        return [_with_arns(item, account_id, is_principal=is_principal) for item in value]
-    if isinstance(value, dict):
-        return {
-            key: _with_arns(item, account_id, is_principal=is_principal or key == "Principal")
-            for key, item in value.items()
-        }
-    if not is_principal or not isinstance(value, str):
-        return value
-    entity_type, _, name = value.partition("/")
-    if entity_type in ("user", "role"):
-        return f"arn:aws:iam::{account_id}:{entity_type}{IAM_PATH}{name}"
-    return (
-        f"arn:aws:iam::{account_id}:{value}" if entity_type in ("root", "oidc-provider") else value
-    )

@@ -14,9 +14,10 @@ from urllib.parse import urlencode
 import msgspec
 
 from rucket.model.errors import InvalidArgument, MetadataTooLarge
+from rucket.model.header_values import is_header_value
 from rucket.model.records import UNDECODABLE
 from rucket.model.version_ids import version_id_of
-from rucket.service.authorization.access_control_list import canned_acl, stored_acl
+from rucket.policy.access_control_list import canned_acl, stored_acl
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.new_objects import check_public_acl
@@ -24,7 +25,7 @@ from rucket.service.s3.rewriting import Rewrite, active_retention, concurrent_ch
 from rucket.service.s3.versions import accessible_object
 from rucket.state.object_versions import find_version
 from rucket.state.revisions import revision_of
-from rucket.wire.http.headers import REDIRECT_LOCATION, collect_content_headers, is_header_value
+from rucket.wire.http.headers import REDIRECT_LOCATION, collect_content_headers
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.objects.object_request import (
@@ -49,8 +50,8 @@ from rucket.wire.s3.protocol.user_metadata import SIZE_BYTES_MAX
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.policy.access_control_list import AccessControlList
     from rucket.ports.index import Snapshot
-    from rucket.service.authorization.access_control_list import AccessControlList
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 

@@ -37,6 +37,7 @@ from rucket.state.commands import WriteCondition
 from rucket.state.object_lock import COMPLIANCE, GOVERNANCE
 from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket, find_completed_upload, find_upload
+from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.http.headers import collect_content_headers, parse_number
 from rucket.wire.s3.objects.permissions import (
     authorize_attribute,
@@ -50,7 +51,6 @@ from rucket.wire.s3.protocol.preconditions import parse_entity_tags
 from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.protocol.server_side_encryption import encryption_request_headers
 from rucket.wire.s3.protocol.user_metadata import collect_user_metadata
-from rucket.wire.s3.validation.configuration_checks import OBJECT_TAGS_MAX, check_tags
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -20,7 +20,7 @@ from rucket.model.errors import (
     InvalidPolicyDocument,
     SignatureDoesNotMatch,
 )
-from rucket.service.authorization.requester import ANONYMOUS
+from rucket.policy.requester import ANONYMOUS
 from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
@@ -30,7 +30,7 @@ from rucket.wire.sigv4.signature import MalformedAuthFieldError, parse_credentia
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
 
 _POLICY = "policy"

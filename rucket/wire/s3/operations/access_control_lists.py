@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.configurations import ACL
 from rucket.model.errors import InvalidRequest
-from rucket.service.authorization.access_control_list import stored_acl
+from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.s3 import buckets
 from rucket.service.s3.new_objects import make_acl

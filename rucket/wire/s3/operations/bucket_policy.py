@@ -18,12 +18,12 @@ from rucket.model.errors import (
     MaxMessageLengthExceeded,
     NoSuchBucketPolicy,
 )
-from rucket.service.authorization.acl_modes import is_public
-from rucket.service.authorization.bucket_policy import (
+from rucket.policy.bucket_policy import (
     POLICY_SIZE_BYTES_MAX,
     check_keys_for_version,
     check_policy,
 )
+from rucket.service.authorization.acl_modes import is_public
 from rucket.service.s3 import buckets
 from rucket.state.cluster_version import cluster_version
 from rucket.wire.s3.objects import mc_anonymous

@@ -22,6 +22,7 @@ from rucket.service.authorization.required_actions import TAGS_IN_BODY, rules_fo
 from rucket.service.node_versions import await_startup_version
 from rucket.service.s3 import buckets
 from rucket.service.s3.continuation_tokens import make_token, read_token
+from rucket.validation.configurations import BUCKET_TAGS_MAX, check_tags
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import operation_access
 from rucket.wire.s3.protocol.access_control import ACL_HEADERS, acl_of_headers
@@ -30,7 +31,6 @@ from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.listings import parse_limit
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import tag_values
-from rucket.wire.s3.validation.configuration_checks import BUCKET_TAGS_MAX, check_tags
 from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_bucket_configuration
 from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
 

@@ -13,6 +13,7 @@ from rucket.model.errors import S3Error
 from rucket.model.version_ids import version_id_of
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
+from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.s3.objects.object_request import (
     OBJECT_DOCUMENT_SIZE_BYTES_MAX,
     accessible_version,
@@ -23,7 +24,6 @@ from rucket.wire.s3.objects.object_request import (
 )
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
-from rucket.wire.s3.validation.configuration_checks import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.xml.configurations import read_configuration, write_configuration
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ import msgspec
 
 from rucket.model.configurations import Tagging
 from rucket.model.errors import InvalidArgument
+from rucket.model.header_values import is_header_value
 from rucket.model.names import check_object_key
 from rucket.model.notifications import FORM_UPLOAD
 from rucket.service.notifications.origins import caused_by
@@ -16,7 +17,6 @@ from rucket.service.s3 import objects
 from rucket.service.s3.admission import Admission, WritePlan
 from rucket.service.s3.new_objects import new_metadata
 from rucket.state.authorization_epoch import authorization_epoch
-from rucket.wire.http.headers import is_header_value
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.s3.objects.form_upload import FormFile, FormUpload
 from rucket.wire.s3.objects.object_reading import write_response_headers

@@ -19,12 +19,12 @@ from rucket.model.configurations import (
 )
 from rucket.model.errors import S3Error
 from rucket.service.s3 import buckets
+from rucket.validation.configurations import BUCKET_TAGS_MAX, check_tags
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import operation_access
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import tag_values
-from rucket.wire.s3.validation.configuration_checks import BUCKET_TAGS_MAX, check_tags
 from rucket.wire.xml.configurations import (
     CONFIGURATION_SIZE_BYTES_MAX,
     read_configuration,

@@ -16,8 +16,8 @@ from rucket.model.errors import (
     MalformedXML,
     UnresolvableGrantByEmailAddress,
 )
-from rucket.service.authorization.access_control_list import CANNED_ACLS, GRANTS_MAX, GROUPS, Grant
-from rucket.service.authorization.actions import FULL_CONTROL, READ, READ_ACP, WRITE, WRITE_ACP
+from rucket.policy.access_control_list import CANNED_ACLS, GRANTS_MAX, GROUPS, Grant
+from rucket.policy.actions import FULL_CONTROL, READ, READ_ACP, WRITE, WRITE_ACP
 from rucket.service.identity.users import display_name_of, find_canonical_id, is_user
 from rucket.service.s3.new_objects import NO_ACL, RequestedAcl
 from rucket.wire.xml.escaping import escape
@@ -27,8 +27,8 @@ from rucket.wire.xml.writer import document, user_elements
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rucket.policy.access_control_list import AccessControlList
     from rucket.ports.index import Snapshot
-    from rucket.service.authorization.access_control_list import AccessControlList
     from rucket.service.context import ServiceContext
 
 ACL_SIZE_BYTES_MAX = 64 * 1024

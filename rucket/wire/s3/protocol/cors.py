@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import CORS, CorsConfiguration, find_configuration
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.wildcards import Pattern
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:

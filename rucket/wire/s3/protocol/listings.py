@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket.model.records import ObjectMetadata
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.service.s3.listing import ListedObject
     from rucket.wire.http.request_target import QueryParameters

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from rucket.model.checksums import ChecksumAlgorithm
+    from rucket.policy.requester import Requester
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
-    from rucket.service.authorization.requester import Requester
     from rucket.service.context import ServiceContext
     from rucket.service.upload_memory import UploadMemory
     from rucket.wire.http.request_target import QueryParameters

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
 
 PROVISIONAL_BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 """The largest body for which a PUT skips the read barrier. For a larger upload, the barrier adds

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from rucket.model.dates import parse_iso8601
-from rucket.service.authorization.condition_keys import ABSENT_KEYS, LISTING_ACTIONS, LISTING_KEYS
+from rucket.policy.condition_keys import ABSENT_KEYS, LISTING_ACTIONS, LISTING_KEYS
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import principal_values
 from rucket.wire.http.timestamps import format_iso8601, parse_basic

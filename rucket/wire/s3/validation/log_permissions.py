@@ -8,9 +8,9 @@ import msgspec
 
 from rucket.model.errors import AccessDenied
 from rucket.model.names import BUCKET_ARN_PREFIX
+from rucket.policy.requester import LOG_DELIVERY_SERVICE
 from rucket.service.authorization.decision import decide
 from rucket.service.authorization.prefix_samples import prefix_samples
-from rucket.service.authorization.requester import LOG_DELIVERY_SERVICE
 from rucket.service.identity.users import account_id_of
 from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.validation.log_targets import find_target

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.errors import InvalidTargetBucketForLogging
-from rucket.service.authorization.access_control_list import Grant
-from rucket.service.authorization.actions import FULL_CONTROL
+from rucket.policy.access_control_list import Grant
+from rucket.policy.actions import FULL_CONTROL
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.service.s3.new_objects import NO_ACL, RequestedAcl
 from rucket.state.rows import find_bucket

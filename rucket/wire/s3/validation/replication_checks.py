@@ -31,11 +31,8 @@ from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.identity.users import account_id_of
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import find_bucket
-from rucket.wire.s3.validation.configuration_checks import (
-    OBJECT_TAGS_MAX,
-    RULE_ID_LENGTH_MAX,
-    check_tags,
-)
+from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
+from rucket.validation.lifecycle import RULE_ID_LENGTH_MAX
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

@@ -19,7 +19,7 @@ from rucket.model.records import (
     Retention,
 )
 from rucket.model.replication import DestinationBucket, SourceSelectionCriteria, Switch
-from rucket.service.authorization.access_control_list import canned_acl
+from rucket.policy.access_control_list import canned_acl
 from rucket.service.authorization.acl_modes import ACLS_IGNORED
 from rucket.service.bucket_replication.administration import (
     get_replication_status,

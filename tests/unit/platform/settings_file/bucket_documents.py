@@ -38,7 +38,40 @@ STATEMENT = "policy.Statement[0]"
 RULE = "lifecycle.Rules[0]"
 TAGGED = {"Tag": {"Key": "a", "Value": "b"}}
 SMALL = {"Prefix": "a", "ObjectSizeLessThan": 9}
+INVALID_CONDITIONS = [
+    ("IpAddress", "aws:SourceIp", "10.0.0.0/33", "10.0.0.0/33"),
+    ("IpAddress", "aws:SourceIpp", "10.0.0.0/8", "spelling"),
+    ("DateLessThan", "aws:CurrentTime", "2040-13-45", "2040-13-45"),
+]
 REFUSED_BY_S3 = [
+    *(
+        (
+            policy(Condition={operator: {key: value}}),
+            f"{STATEMENT}.Condition.{operator}.{key}",
+            reason,
+        )
+        for operator, key, value, reason in INVALID_CONDITIONS
+    ),
+    (policy(Principal={"AWS": ["*", "123"]}), f"{STATEMENT}.Principal.AWS[1]", "12-digit"),
+    (policy(Resource="*"), f"{STATEMENT}.Resource", f"Use {ARN} or"),
+    (
+        policy(Resource=None, NotResource=[ARN, f"{ARN}2"]),
+        f"{STATEMENT}.NotResource[1]",
+        "not refer",
+    ),
+    (
+        policy(Condition={"StringLike": {"s3:prefix": "a"}}),
+        f"{STATEMENT}.Condition.StringLike.s3:prefix",
+        "not available",
+    ),
+    (rule(ID="x" * 256), RULE, "255"),
+    ({"tags": {"teams": "a,b"}}, "tags.teams", "letters, digits"),
+    ({"website": {"RedirectAllRequestsTo": {"HostName": "a b"}}}, "website", "whitespace"),
+    (
+        {"acl": {"Grants": [{"Grantee": {"Type": "Group", "URI": "all"}, "Permission": "READ"}]}},
+        "acl.Grants[0].Grantee.URI",
+        "AllUsers",
+    ),
     (policy(Action="s3:GetObjct"), f"{STATEMENT}.Action", "not an S3 action"),
     (policy(Resource="arn:aws:s3:::other/*"), f"{STATEMENT}.Resource", "not refer to this bucket"),
     (policy(Principal={"AWS": "alice"}), f"{STATEMENT}.Principal.AWS", "CanonicalUser: user/NAME"),

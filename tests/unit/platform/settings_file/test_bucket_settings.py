@@ -1,17 +1,22 @@
 """Settings of buckets in a stack file: what is accepted, and which place an error names."""
 
+import subprocess
+import sys
 from typing import Any
 
 import pytest
 
-from rucket.service.authorization.actions import ACTIONS as SERVERS_ACTIONS
-from rucket.service.authorization.policy_conditions import parse_condition
+from rucket.config.declare import BucketDeclaration, NotificationDeclaration
+from rucket.policy.actions import ACTIONS as SERVERS_ACTIONS
+from rucket.policy.policy_conditions import parse_condition
 from rucket_platform.errors import TopologyError
+from rucket_platform.settings_file import stack_models
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
-from rucket_platform.settings_file.policy_document import ACTIONS, OPERATORS
-from rucket_platform.topology import CanonicalIdOf
+from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
+from rucket_platform.topology import BUCKET_SETTINGS, CanonicalIdOf
 from tests.unit.platform.settings_file.bucket_documents import (
     ARN,
+    INVALID_CONDITIONS,
     REFUSED_BY_S3,
     RULE,
     STATEMENT,
@@ -20,6 +25,13 @@ from tests.unit.platform.settings_file.bucket_documents import (
     rule,
 )
 
+OPERATORS = """
+    ArnEquals ArnLike ArnNotEquals ArnNotLike BinaryEquals Bool DateEquals DateGreaterThan
+    DateGreaterThanEquals DateLessThan DateLessThanEquals DateNotEquals IpAddress NotIpAddress Null
+    NumericEquals NumericGreaterThan NumericGreaterThanEquals NumericLessThan
+    NumericLessThanEquals NumericNotEquals StringEquals StringEqualsIgnoreCase StringLike
+    StringNotEquals StringNotEqualsIgnoreCase StringNotLike
+""".split()
 USER = {"Type": "CanonicalUser", "ID": "user/alice"}
 
 
@@ -29,6 +41,10 @@ USER = {"Type": "CanonicalUser", "ID": "user/alice"}
         *REFUSED_BY_S3,
         ({"versioning": "enabled"}, "versioning", "Enabled, Suspended, not 'enabled'"),
         ({"versioning": True}, "versioning", "Enabled, Suspended, not True"),
+        ({"quota_bytes": "lots"}, "quota_bytes", "such as 64MiB"),
+        ({"quota_bytes": True}, "quota_bytes", "such as 64MiB"),
+        ({"quota_objects": -1}, "quota_objects", "must be 0 to"),
+        ({"notifications": [{"target": "hook"}]}, "notifications", "'hook' is unknown"),
         ({"acl": "public"}, "acl", "public-read"),
         ({"tags": {"cost": 42}}, "tags.cost", "in quotes"),
         ({"cors": ["GET"]}, "cors", "must be a mapping"),
@@ -111,7 +127,7 @@ def test_users_of_the_region_are_known_by_name_where_ids_stand() -> None:
     assert read["lifecycle"]["Rules"][0]["Filter"] == {"Prefix": "user/alice"}
 
 
-@pytest.mark.parametrize("resource", [ARN, f"{ARN}/a*", f"{ARN}*", "arn:aws:s3:::ph*/x", "*"])
+@pytest.mark.parametrize("resource", [ARN, f"{ARN}/a*", f"{ARN}*", "arn:aws:s3:::ph*/x"])
 def test_a_policy_may_name_its_bucket_with_wildcards(resource: str) -> None:
     """As S3 has it."""
     assert read_bucket_settings(policy(Resource=resource), "", "photos") == policy(
@@ -121,7 +137,9 @@ def test_a_policy_may_name_its_bucket_with_wildcards(resource: str) -> None:
 
 def test_the_actions_of_policies_are_those_of_the_server() -> None:
     """A new one is accepted by both or by neither."""
-    assert {f"s3:{name}" for name in ACTIONS} == SERVERS_ACTIONS
+    settings = policy(Action=sorted(SERVERS_ACTIONS))
+
+    assert read_bucket_settings(settings, "", "photos") == settings
 
 
 @pytest.mark.parametrize("operator", OPERATORS)
@@ -132,3 +150,39 @@ def test_the_server_knows_every_operator(operator: str) -> None:
     value = "arn:aws:s3:::a" if operator.startswith("Arn") else value
 
     parse_condition(operator, "aws:CurrentTime", [value], has_variables=False)
+
+
+@pytest.mark.parametrize(("operator", "key", "value", "reason"), INVALID_CONDITIONS)
+def test_identity_and_trust_policies_reject_invalid_conditions(operator, key, value, reason):
+    statement = {"Effect": "Allow", "Action": "*", "Condition": {operator: {key: value}}}
+
+    with pytest.raises(TopologyError, match=reason) as identity:
+        read_policy({"Statement": {**statement, "Resource": "*"}}, "policy", None)
+    with pytest.raises(TopologyError, match=reason) as trust:
+        read_trust_policy({"Statement": {**statement, "Principal": {"AWS": "root"}}}, "policy")
+
+    assert identity.value.path == trust.value.path == f"policy.Statement.Condition.{operator}.{key}"
+
+
+def test_stacks_and_declarations_cover_the_same_bucket_settings():
+    parts_of_documents = {
+        "policy": {"anonymous", "policy_file"},
+        "object_lock": {"retention_mode", "retention_days", "retention_years"},
+        "encryption": {"kms_key_id", "bucket_key_enabled"},
+    }
+    declared = set(BucketDeclaration.model_fields).difference(*parts_of_documents.values())
+
+    assert declared == set(stack_models.Bucket.model_fields) - {"force_destroy"}
+    assert declared == {"name", *BUCKET_SETTINGS}
+    assert dict(stack_models.Notification(target="a")) == dict(NotificationDeclaration(target="a"))
+
+
+def test_the_shared_validators_load_no_other_library_than_msgspec():
+    program = (
+        "import sys, msgspec.inspect; before = set(sys.modules);"
+        "from rucket.validation import declared_buckets, declared_policies;"
+        "print({name.split('.')[0] for name in sys.modules.keys() - before}"
+        " - sys.stdlib_module_names)"
+    )
+
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "{'rucket'}\n"

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.bucket_policy import Effect, check_policy, read_policy
-from rucket.service.authorization.requester import ANONYMOUS, Requester
+from rucket.policy.bucket_policy import Effect, check_policy, read_policy
+from rucket.policy.requester import ANONYMOUS, Requester
 
 ALICE = Requester("a" * 64, "alice", "Alice", account_id="111111111111")
 BOB = Requester("b" * 64, "bob", "Bob", account_id="222222222222")

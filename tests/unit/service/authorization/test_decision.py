@@ -24,9 +24,8 @@ from rucket.model.configurations import (
 )
 from rucket.model.errors import AccessDenied
 from rucket.model.records import BucketInfo, ObjectMetadata
-from rucket.service.authorization.access_control_list import AccessControlList, Grant
-from rucket.service.authorization.decision import Access, DecisionTrail, authorize, decide
-from rucket.service.authorization.requester import (
+from rucket.policy.access_control_list import AccessControlList, Grant
+from rucket.policy.requester import (
     ANONYMOUS,
     Identity,
     NamedPolicy,
@@ -34,6 +33,7 @@ from rucket.service.authorization.requester import (
     Session,
     SessionKind,
 )
+from rucket.service.authorization.decision import Access, DecisionTrail, authorize, decide
 from tests.unit.service.authorization import reference
 from tests.unit.service.authorization.reference import ALL_USERS, AUTHENTICATED_USERS, Caller
 

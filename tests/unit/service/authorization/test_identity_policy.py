@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.decision import EMPTY_CONTEXT
-from rucket.service.authorization.identity_policy import (
+from rucket.policy.identity_policy import (
     DOCUMENT_SIZE_BYTES_MAX,
     check_identity_policy,
     decide_by_policies,
 )
-from rucket.service.authorization.requester import NamedPolicy
+from rucket.policy.requester import NamedPolicy
+from rucket.service.authorization.decision import EMPTY_CONTEXT
 
 _READING = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}
 _TYPO = {"StringEquals": {"aws:NoSuchKey": "x"}}

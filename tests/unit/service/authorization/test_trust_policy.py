@@ -8,19 +8,16 @@ from typing import Any
 import pytest
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
-from rucket.service.authorization.requester import (
+from rucket.policy.requester import (
     ANONYMOUS,
     Identity,
     NamedPolicy,
     Requester,
     WebIdentity,
 )
-from rucket.service.authorization.trust_policy import (
-    check_trust_policy,
-    decide_assume_role,
-    decide_web_identity,
-)
+from rucket.policy.trust_document import check_trust_policy
+from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
+from rucket.service.authorization.trust_policy import decide_assume_role, decide_web_identity
 
 _HOME, _OTHER = "1" * 12, "2" * 12
 _ROLE = f"arn:aws:iam::{_HOME}:role/reader"

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.wildcards import Pattern
 
 _TEXTS = st.text("ab/\n", max_size=8)
 

@@ -412,3 +412,66 @@ def test_a_mistake_is_reported_with_its_place(old: str, new: str, message: str) 
 
     assert _SECRET not in str(raised.value)
     assert "tiny" not in str(raised.value)
+
+
+async def test_websites_and_access_settings_are_added_to_an_existing_bucket(sites):
+    gateway = (await sites.add()).gateway
+    root = Client(make_app(gateway), ROOT)
+    await root.request("PUT", "/site")
+    text = """
+    [[declare.buckets]]
+    name = "site"
+    ownership = "BucketOwnerEnforced"
+    public_access_block.BlockPublicAcls = true
+    website.IndexDocument.Suffix = "index.html"
+    website.RoutingRules = [{Redirect = {HttpRedirectCode = "302"}}]
+    object_lock = true
+    retention_mode = "GOVERNANCE"
+    retention_years = 2
+    """
+    await apply_declarations(gateway, _declared(text))
+
+    for resource, path, value in (
+        ("website", ".//HttpRedirectCode", "302"),
+        ("ownershipControls", ".//ObjectOwnership", "BucketOwnerEnforced"),
+        ("publicAccessBlock", "BlockPublicAcls", "true"),
+        ("object-lock", ".//Years", "2"),
+    ):
+        assert (await root.request("GET", f"/site?{resource}")).texts(path) == [value]
+
+
+@pytest.mark.parametrize(
+    "defaults", [{}, {"uses_aws_bucket_defaults": True}, {"new_buckets_ignore_acls": True}]
+)
+async def test_a_restart_does_not_restore_a_revoked_acl(sites, defaults, caplog):
+    declared = _declared('declare.buckets = [{name = "site", acl = "public-read"}]')
+    gateway = (await sites.add()).gateway
+    gateway = replace(
+        gateway, settings=replace(gateway.settings, declared=declared.by_name(), **defaults)
+    )
+    await apply_declarations(gateway, declared)
+    assert await _status(gateway, None, "GET", "/site") == 200
+    assert "ACL does not match" not in caplog.text
+
+    await Client(make_app(gateway), ROOT).request(
+        "PUT", "/site?acl", headers={"x-amz-acl": "private"}
+    )
+    assert await _status(gateway, ROOT, "DELETE", "/site") == 409
+    await apply_declarations(gateway, declared)
+
+    assert await _status(gateway, None, "GET", "/site") == 403
+    assert "ACL does not match" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("setting", "reason"),
+    [
+        ('acl = "public"', "public-read"),
+        ('acl = "public-read", ownership = "BucketOwnerEnforced"', "ACLs are disabled"),
+        ('anonymous = "read", public_access_block.BlockPublicPolicy = true', "does not allow"),
+        ('website.IndexDocument.Suffix = "a/b"', "index.html"),
+    ],
+)
+def test_invalid_websites_and_access_settings_are_rejected(setting, reason):
+    with pytest.raises(ConfigurationError, match=reason):
+        _declared(f'declare.buckets = [{{name = "site", {setting}}}]')

@@ -4,10 +4,10 @@ from typing import Any
 import pytest
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.bucket_policy import Effect
+from rucket.policy.bucket_policy import Effect
+from rucket.policy.identity_policy import decide_by_policies
+from rucket.policy.requester import NamedPolicy
 from rucket.service.authorization.decision import EmptyContext
-from rucket.service.authorization.identity_policy import decide_by_policies
-from rucket.service.authorization.requester import NamedPolicy
 from rucket.service.minio.policy_translation import is_empty_policy, original_of, translate_policy
 
 _S3 = "arn:aws:s3:::"

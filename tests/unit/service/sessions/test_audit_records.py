@@ -11,9 +11,9 @@ import pytest
 
 from rucket.jobs.audit_delivery import AuditDelivery
 from rucket.model.json_lines import encode_line
+from rucket.policy import bucket_policy, identity_policy
 from rucket.service.audit.changes import AuditedCommits, server_task
 from rucket.service.audit.request_queue import BYTES_PER_DELIVERY_MAX, RequestQueue
-from rucket.service.authorization import bucket_policy, identity_policy
 from rucket.service.identity import iam
 from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.identity.users import find_requester

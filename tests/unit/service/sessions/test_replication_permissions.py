@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rucket.policy.wildcards import Pattern
 from rucket.ports.index import Table
-from rucket.service.authorization.wildcards import Pattern
 from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.state.cluster_version import CLUSTER_VERSION

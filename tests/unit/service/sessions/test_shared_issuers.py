@@ -3,7 +3,7 @@
 import pytest
 
 from rucket.observe.role_metrics import RoleMetrics
-from rucket.service.authorization import shared_issuers
+from rucket.policy import shared_issuers
 from rucket.service.identity.open_roles import find_open_roles
 from tests.unit.service.sessions.store import policy
 

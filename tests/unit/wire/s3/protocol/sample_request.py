@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rucket.service.authorization.condition_keys import PROVIDED_KEYS
-from rucket.service.authorization.requester import Requester
+from rucket.policy.condition_keys import PROVIDED_KEYS
+from rucket.policy.requester import Requester
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.s3.protocol.body import NO_BODY
 from rucket.wire.s3.protocol.operation import S3Request

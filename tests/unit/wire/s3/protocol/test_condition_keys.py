@@ -10,15 +10,15 @@ import msgspec
 import pytest
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.bucket_policy import check_keys_for_version, check_policy
-from rucket.service.authorization.condition_keys import (
+from rucket.policy.bucket_policy import check_keys_for_version, check_policy
+from rucket.policy.condition_keys import (
     ABSENT_KEYS,
     ABSENT_TAG_KEYS,
     PROVIDED_KEYS,
     TAG_KEYS,
 )
-from rucket.service.authorization.identity_policy import check_identity_policy
-from rucket.service.authorization.requester import (
+from rucket.policy.identity_policy import check_identity_policy
+from rucket.policy.requester import (
     LOG_DELIVERY_SERVICE,
     Identity,
     Requester,

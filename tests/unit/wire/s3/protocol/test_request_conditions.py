@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from rucket.service.authorization.condition_keys import PROVIDED_KEYS
-from rucket.service.authorization.requester import ANONYMOUS
+from rucket.policy.condition_keys import PROVIDED_KEYS
+from rucket.policy.requester import ANONYMOUS
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.s3.protocol.request_conditions import RequestConditions, access_of
 from tests.unit.fakes import BOB

@@ -20,7 +20,7 @@ from rucket.model.configurations import (
     WebsiteConfiguration,
 )
 from rucket.model.errors import InvalidRequest, MalformedXML, S3Error
-from rucket.wire.s3.validation.website_checks import check_website
+from rucket.wire.s3.validation.configuration_checks import check_website
 from rucket.wire.s3.website.redirects import find_rule, path_of, redirected_path
 from rucket.wire.xml.configurations import read_configuration, write_configuration
 

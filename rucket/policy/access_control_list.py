@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import Configuration, decode_configuration
-from rucket.service.authorization.actions import FULL_CONTROL, READ, READ_ACP, WRITE
+from rucket.policy.actions import FULL_CONTROL, READ, READ_ACP, WRITE
 
 if TYPE_CHECKING:
-    from rucket.service.authorization.requester import Requester
+    from rucket.policy.requester import Requester
 
 ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
 AUTHENTICATED_USERS = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"

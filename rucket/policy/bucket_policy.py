@@ -21,30 +21,32 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.model.errors import MalformedPolicy
 from rucket.model.feature_versions import NEW_KEYS_VERSION
+from rucket.model.invalid_field import InvalidField, within
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.service.authorization.actions import ACTIONS, is_admin_action
-from rucket.service.authorization.condition_keys import (
+from rucket.policy.actions import ACTIONS, is_admin_action
+from rucket.policy.condition_keys import (
     is_bucket_policy_key,
     is_identity_policy_key,
     is_new_key,
     may_be_provided,
 )
-from rucket.service.authorization.policy_conditions import (
+from rucket.policy.policy_conditions import (
     FOR_ALL_VALUES,
     TEXT_OPERATORS,
     Condition,
     ConditionContext,
+    UnknownOperatorError,
     lookup,
     parse_condition,
 )
-from rucket.service.authorization.requester import principal_name
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.requester import principal_name
+from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Sequence
+    from collections.abc import Callable, Container, Sequence
 
-    from rucket.service.authorization.requester import Requester
-    from rucket.service.authorization.wildcards import Lookup
+    from rucket.policy.requester import Requester
+    from rucket.policy.wildcards import Lookup
 
 POLICY_SIZE_BYTES_MAX = 20 * 1024
 ACTIONS_PER_CACHE_MAX = 256
@@ -71,6 +73,10 @@ _FIXED_KEYS = frozenset(
 _FIXED_NETWORK_BITS = {4: 8, 6: 32}
 """Minimum prefix length per IP version. Broader networks count as public."""
 
+_INVALID_KEY = (
+    "this is an invalid condition key. Check its spelling. A condition key must begin with aws: or "
+    "s3:, or name a token claim such as login.example.com:sub"
+)
 _CACHED_ACTIONS_MAX = 1024
 _ACCOUNT = re.compile(r"[0-9]{12}")
 _PRINCIPAL_ARN = re.compile(r"arn:aws:(iam|sts):[^:*?]*:[^:*?]*:[^*?]+")
@@ -147,6 +153,11 @@ class Statement(NamedTuple):
     resources: tuple[Pattern, ...]
     excludes_resources: bool
     conditions: tuple[Condition, ...]
+
+    @property
+    def path(self) -> str:
+        """The location of the statement in its document."""
+        return f"Statement[{self.number - 1}]"
 
     @property
     def effective_actions(self) -> frozenset[str]:
@@ -260,10 +271,7 @@ def read_policy(document: bytes) -> BucketPolicy:
         raise MalformedPolicy("Policies must be smaller than 20 KB.")
     items, has_variables = read_statements(document)
     return BucketPolicy(
-        [
-            _statement(number, item, has_variables=has_variables)
-            for number, item in enumerate(items, start=1)
-        ],
+        parse_statements(items, _statement, has_variables=has_variables),
         needs_owner_account=":resourceaccount" in str(items).lower(),
     )
 
@@ -283,21 +291,45 @@ def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
         raise MalformedPolicy("Policies must be valid JSON and the first byte must be '{'")
     version = policy.get("Version", _VERSIONS[1])
     if version not in _VERSIONS:
-        raise MalformedPolicy("The policy must contain a valid version string")
+        raise MalformedPolicy("The policy must contain a valid version string") from InvalidField(
+            "Version", f"the value must be {_VERSIONS[0]}, not {version!r}"
+        )
     if unknown := policy.keys() - {"Version", "Id", "Statement"}:
-        raise MalformedPolicy(f"Unknown field {min(unknown)}")
+        raise MalformedPolicy(f"Unknown field {min(unknown)}") from InvalidField(
+            min(unknown), "this is not a valid key. The valid keys are Version, Id, Statement"
+        )
     found = policy.get("Statement")
     found = [found] if isinstance(found, dict) else found
     if not isinstance(found, list) or not found:
-        raise MalformedPolicy("Could not parse the policy: Statement is empty!")
+        raise MalformedPolicy("Could not parse the policy: Statement is empty!") from InvalidField(
+            "Statement", "the value must be a non-empty list of statements"
+        )
     if not all(isinstance(item, dict) for item in found):
-        raise MalformedPolicy("Could not parse the policy: a Statement is not an object")
+        raise MalformedPolicy(
+            "Could not parse the policy: a Statement is not an object"
+        ) from InvalidField("Statement", "each statement must be a mapping")
     sids = [item["Sid"] for item in found if item.get("Sid")]
     if not all(isinstance(sid, str) for sid in sids):
         raise MalformedPolicy("Invalid Sid")
     if len(set(sids)) < len(sids):
         raise MalformedPolicy("Statement IDs (SID) in a single policy must be unique.")
     return found, version == _VERSIONS[0]
+
+
+def parse_statements(
+    items: Sequence[dict[str, Any]], parse: Callable[..., Statement], *, has_variables: bool
+) -> list[Statement]:
+    """Parses each statement, and attributes an error to the statement that caused it."""
+    statements = []
+    for position, item in enumerate(items):
+        with within(f"Statement[{position}]"):
+            statements.append(parse(position + 1, item, has_variables=has_variables))
+    return statements
+
+
+def invalid_condition_key(statement: Statement, condition: Condition) -> InvalidField:
+    """Describes a condition whose key is unknown."""
+    return InvalidField(f"{statement.path}.Condition", _INVALID_KEY, condition.key)
 
 
 def check_unicode(document: bytes) -> None:
@@ -324,23 +356,35 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
     """
     policy = read_policy(document)
     check_unicode(document)
-    for item in read_statements(document)[0]:
+    advice = f"Use {BUCKET_ARN_PREFIX}{bucket} or {BUCKET_ARN_PREFIX}{bucket}/*"
+    for position, item in enumerate(read_statements(document)[0]):
         if "*" in parse_string_list(element_or_negation(item, "Resource")[0], "Resource"):
             raise MalformedPolicy(
                 "Policy has invalid resource: specify the ARN of the bucket or its objects "
                 "instead of *"
+            ) from InvalidField(
+                f"Statement[{position}].Resource", f"a bucket policy cannot use '*'. {advice}", "*"
             )
     for statement in policy.statements:
-        for pattern in statement.resources:
+        for position, pattern in enumerate(statement.resources):
             if not pattern.can_match_bucket(bucket):
-                raise MalformedPolicy("Policy has invalid resource")
+                raise MalformedPolicy("Policy has invalid resource") from InvalidField(
+                    f"{statement.path}.Resource[{position}]",
+                    f"the resource does not refer to this bucket. {advice}",
+                )
         for condition in statement.conditions:
             if not is_bucket_policy_key(condition.key):
-                raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
+                raise MalformedPolicy(
+                    f"Policy has an invalid condition key: {condition.key}"
+                ) from invalid_condition_key(statement, condition)
             if not may_be_provided(condition.key, statement.effective_actions):
                 raise MalformedPolicy(
                     "Conditions do not apply to combination of actions and resources in "
                     f"statement: the key {condition.key} is not available for these actions"
+                ) from InvalidField(
+                    f"{statement.path}.Condition",
+                    "this key is not available for the statement's actions",
+                    condition.key,
                 )
     return policy
 
@@ -371,11 +415,16 @@ def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Statement:
     if unknown := item.keys() - _ELEMENTS:
-        raise MalformedPolicy(f"Unknown field {min(unknown)}")
+        raise MalformedPolicy(f"Unknown field {min(unknown)}") from InvalidField(
+            min(unknown),
+            f"this is not a valid key. The valid keys are {', '.join(sorted(_ELEMENTS))}",
+        )
     effect = effect_of(item)
     principals, excludes_principals = element_or_negation(item, "Principal")
     if excludes_principals and effect is Effect.ALLOW:
-        raise MalformedPolicy("NotPrincipal can be used only in a Deny statement.")
+        raise MalformedPolicy(
+            "NotPrincipal can be used only in a Deny statement."
+        ) from InvalidField("NotPrincipal", "this field is allowed only with Effect: Deny")
     actions, excludes_actions = element_or_negation(item, "Action")
     resources, excludes_resources = element_or_negation(item, "Resource")
     return Statement(
@@ -399,8 +448,10 @@ def effect_of(item: dict[str, Any]) -> Effect:
     """Parses the effect of a statement."""
     try:
         return Effect(item.get("Effect"))
-    except ValueError as error:
-        raise MalformedPolicy(f"Invalid effect: {item.get('Effect')}") from error
+    except ValueError:
+        raise MalformedPolicy(f"Invalid effect: {item.get('Effect')}") from InvalidField(
+            "Effect", f"the value must be Allow or Deny, not {item.get('Effect')!r}"
+        )
 
 
 def element_or_negation(item: dict[str, Any], name: str) -> tuple[Any, bool]:
@@ -413,6 +464,10 @@ def element_or_negation(item: dict[str, Any], name: str) -> tuple[Any, bool]:
         raise MalformedPolicy(
             f"Missing required field: each statement must contain exactly one of {name} and "
             f"{opposite}"
+        ) from (
+            InvalidField(opposite, f"this field cannot be combined with {name}")
+            if name in item
+            else InvalidField(name, "this field is missing")
         )
     return (item[opposite], True) if opposite in item else (item[name], False)
 
@@ -423,7 +478,7 @@ def parse_string_list(value: Any, name: str) -> list[str]:
     if not isinstance(texts, list) or not texts or not all(isinstance(t, str) for t in texts):
         raise MalformedPolicy(
             f"{name} must be a string or a list of strings, and must not be empty"
-        )
+        ) from InvalidField(name, "the value must be a string or a non-empty list of strings")
     return texts
 
 
@@ -432,14 +487,24 @@ def principals_of(value: Any) -> Principals:
     if value == "*":
         return Principals(is_wildcard=True, names=frozenset())
     if not isinstance(value, dict) or not value:
-        raise MalformedPolicy("Invalid policy syntax: Principal")
+        raise MalformedPolicy("Invalid policy syntax: Principal") from InvalidField(
+            "Principal", "the value must be '*' or a mapping"
+        )
     names: set[str] = set()
     for kind, found in value.items():
         if kind not in _PRINCIPAL_KINDS:
-            raise MalformedPolicy(f"Invalid principal in policy: {kind}")
+            raise MalformedPolicy(f"Invalid principal in policy: {kind}") from InvalidField(
+                f"Principal.{kind}",
+                f"this is not a valid key. Use one of {', '.join(sorted(_PRINCIPAL_KINDS))}",
+            )
         for name in parse_string_list(found, "Principal"):
             if not _is_principal(kind, name):
-                raise MalformedPolicy(f"Invalid principal in policy: {name}")
+                raise MalformedPolicy(f"Invalid principal in policy: {name}") from InvalidField(
+                    f"Principal.{kind}",
+                    f"{name!r} is not a valid principal. An AWS principal is '*', a 12-digit "
+                    "account ID or an ARN without wildcards.",
+                    name,
+                )
             names.add(name if kind == "AWS" else principal_name(kind, name))
     return Principals("*" in names, frozenset(names - {"*"}))
 
@@ -465,7 +530,9 @@ def _actions(text: str) -> frozenset[str]:
     pattern = Pattern(text, has_variables=False, ignores_case=True)
     found = frozenset(action for action in ACTIONS if pattern.matches(action))
     if not found:
-        raise MalformedPolicy(f"Policy has invalid action: {text}")
+        raise MalformedPolicy(f"Policy has invalid action: {text}") from InvalidField(
+            "Action", f"{text!r} is not an S3 action. Use a value such as s3:GetObject", text
+        )
     return found
 
 
@@ -473,7 +540,11 @@ def _resource(text: str, *, has_variables: bool) -> Pattern:
     if text == "*":
         return Pattern(text)
     if not text.startswith(BUCKET_ARN_PREFIX) or len(text) == len(BUCKET_ARN_PREFIX):
-        raise MalformedPolicy(f"Policy has invalid resource: {text}")
+        raise MalformedPolicy(f"Policy has invalid resource: {text}") from InvalidField(
+            "Resource",
+            f"{text!r} does not refer to this bucket. Begin with {BUCKET_ARN_PREFIX}",
+            text,
+        )
     return Pattern(text[len(BUCKET_ARN_PREFIX) :], has_variables=has_variables)
 
 
@@ -481,22 +552,37 @@ def conditions_of(item: dict[str, Any], *, has_variables: bool) -> tuple[Conditi
     """Parses the conditions of a statement."""
     value = item.get("Condition", {})
     if not isinstance(value, dict):
-        raise MalformedPolicy("Condition must be an object")
+        raise MalformedPolicy("Condition must be an object") from InvalidField(
+            "Condition", "the value must be a mapping"
+        )
     conditions = []
     for operator, keys in value.items():
         if not isinstance(keys, dict) or not keys:
-            raise MalformedPolicy(f"Condition {operator} must be a non-empty object")
+            raise MalformedPolicy(
+                f"Condition {operator} must be a non-empty object"
+            ) from InvalidField(f"Condition.{operator}", "the value must be a non-empty mapping")
         for key, found in keys.items():
             values = found if isinstance(found, list) else [found]
             if not values or not all(isinstance(v, str | bool | int | float) for v in values):
-                raise MalformedPolicy(f"Invalid value for the condition key {key}")
+                raise MalformedPolicy(
+                    f"Invalid value for the condition key {key}"
+                ) from InvalidField(
+                    f"Condition.{operator}.{key}", "the value must be a scalar or a list of scalars"
+                )
             wanted = [str(v).lower() if isinstance(v, bool) else str(v) for v in values]
             if ":" not in key:
-                raise MalformedPolicy(f"Policy has an invalid condition key: {key}")
+                raise MalformedPolicy(
+                    f"Policy has an invalid condition key: {key}"
+                ) from InvalidField(f"Condition.{operator}.{key}", _INVALID_KEY)
             try:
                 condition = parse_condition(operator, key, wanted, has_variables=has_variables)
             except ValueError as error:
-                raise MalformedPolicy(str(error)) from error
+                cause = InvalidField(key, str(error))
+                if isinstance(error, UnknownOperatorError):
+                    cause = InvalidField(
+                        "", "this is not a valid condition operator, such as StringEquals"
+                    )
+                raise MalformedPolicy(str(error)) from cause.below(f"Condition.{operator}")
             conditions.append(condition)
     return tuple(conditions)
 

@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 import msgspec
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.actions import is_admin_action
-from rucket.service.authorization.bucket_policy import (
+from rucket.model.invalid_field import InvalidField
+from rucket.policy.actions import is_admin_action
+from rucket.policy.bucket_policy import (
     ACTIONS_PER_CACHE_MAX,
     BucketPolicy,
     Effect,
@@ -27,18 +28,20 @@ from rucket.service.authorization.bucket_policy import (
     conditions_of,
     effect_of,
     element_or_negation,
+    invalid_condition_key,
+    parse_statements,
     parse_string_list,
     read_statements,
 )
-from rucket.service.authorization.condition_keys import is_identity_policy_key
-from rucket.service.authorization.policy_conditions import lookup
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.condition_keys import is_identity_policy_key
+from rucket.policy.policy_conditions import lookup
+from rucket.policy.wildcards import Pattern
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket.service.authorization.policy_conditions import ConditionContext
-    from rucket.service.authorization.requester import Identity, NamedPolicy
+    from rucket.policy.policy_conditions import ConditionContext
+    from rucket.policy.requester import Identity, NamedPolicy
 
 DOCUMENT_SIZE_BYTES_MAX: Final = 128 * 1024
 """The IAM API's size limit for a policy, including whitespace.
@@ -235,7 +238,9 @@ def check_identity_policy(document: bytes) -> BucketPolicy:
     for statement in filter(_applies_to_rucket, policy.statements):
         for condition in statement.conditions:
             if not is_identity_policy_key(condition.key):
-                raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
+                raise MalformedPolicy(
+                    f"Policy has an invalid condition key: {condition.key}"
+                ) from invalid_condition_key(statement, condition)
     return policy
 
 
@@ -249,17 +254,14 @@ def _applies_to_rucket(statement: Statement) -> bool:
 
 def _parse(document: bytes) -> BucketPolicy:
     items, has_variables = read_statements(document)
-    return BucketPolicy(
-        [
-            _statement(number, item, has_variables=has_variables)
-            for number, item in enumerate(items, start=1)
-        ]
-    )
+    return BucketPolicy(parse_statements(items, _statement, has_variables=has_variables))
 
 
 def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Statement:
     if unknown := item.keys() - _ELEMENTS:
-        raise MalformedPolicy(f"A user policy cannot contain {min(unknown)}.")
+        raise MalformedPolicy(f"A user policy cannot contain {min(unknown)}.") from InvalidField(
+            min(unknown), "this field is not allowed in an identity policy. Remove it."
+        )
     effect = effect_of(item)
     actions, excludes_actions = element_or_negation(item, "Action")
     resources, excludes_resources = element_or_negation(item, "Resource")
@@ -287,11 +289,15 @@ def _action_pattern(text: str) -> Pattern:
         raise MalformedPolicy(
             f"The action {text} is invalid. Actions must begin with a service prefix, as in "
             "s3:GetObject."
+        ) from InvalidField(
+            "Action", f"{text!r} is not a known action. Use a value such as s3:GetObject", text
         )
     return Pattern(text, has_variables=False, ignores_case=True)
 
 
 def _resource(text: str, *, has_variables: bool) -> Pattern:
     if text != "*" and not text.startswith("arn:"):
-        raise MalformedPolicy(f'Resource {text} must be in ARN format or "*".')
+        raise MalformedPolicy(f'Resource {text} must be in ARN format or "*".') from InvalidField(
+            "Resource", f"{text!r} is not an ARN. Use a value such as arn:aws:s3:::photos/*", text
+        )
     return Pattern(text, has_variables=has_variables)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rucket.service.authorization.actions import ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
+from rucket.policy.actions import ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 
 
 def _keys(prefix: str, names: str) -> frozenset[str]:

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple, Protocol
 
 from rucket.model.client_address import Address, Network, client_address
 from rucket.model.dates import parse_iso8601
-from rucket.service.authorization.wildcards import Pattern
+from rucket.policy.wildcards import Pattern
 
 Values = Sequence[str]
 
@@ -195,6 +195,10 @@ class Condition(NamedTuple):
         return all(matches)
 
 
+class UnknownOperatorError(ValueError):
+    """A condition has an operator that does not exist."""
+
+
 def parse_condition(
     name: str, key: str, wanted: Sequence[str], *, has_variables: bool
 ) -> Condition:
@@ -205,11 +209,11 @@ def parse_condition(
     """
     quantifier, colon, kind = name.lower().rpartition(":")
     if colon and quantifier not in (FOR_ALL_VALUES, FOR_ANY_VALUE):
-        raise ValueError(f"Invalid Condition type : {name}")
+        raise UnknownOperatorError(f"Invalid Condition type : {name}")
     holds_if_missing = kind.endswith(_IF_EXISTS)
     kind = kind.removesuffix(_IF_EXISTS)
     if kind == _NULL and (holds_if_missing or quantifier):
-        raise ValueError(f"Invalid Condition type : {name}")
+        raise UnknownOperatorError(f"Invalid Condition type : {name}")
     is_negated = kind in _NEGATED
     kind = _NEGATED.get(kind, kind)
     if kind == _NULL:
@@ -217,7 +221,7 @@ def parse_condition(
             _is_true(text)
         return Condition("", kind, False, False, key, tuple(wanted), ())  # noqa: FBT003
     if kind not in TEXT_OPERATORS and kind not in _COMPARISONS:
-        raise ValueError(f"Invalid Condition type : {name}")
+        raise UnknownOperatorError(f"Invalid Condition type : {name}")
     tests = tuple(_test(kind, text, has_variables=has_variables) for text in wanted)
     return Condition(quantifier, kind, is_negated, holds_if_missing, key, tuple(wanted), tests)
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.service.authorization.bucket_policy import Effect
-from rucket.service.authorization.policy_conditions import FOR_ALL_VALUES
-from rucket.service.authorization.requester import principal_name
+from rucket.policy.bucket_policy import Effect
+from rucket.policy.policy_conditions import FOR_ALL_VALUES
+from rucket.policy.requester import principal_name
 
 if TYPE_CHECKING:
-    from rucket.service.authorization.bucket_policy import BucketPolicy
-    from rucket.service.authorization.policy_conditions import Condition
+    from rucket.policy.bucket_policy import BucketPolicy
+    from rucket.policy.policy_conditions import Condition
 
 
 class SharedIssuer(NamedTuple):

@@ -1,0 +1,1 @@
+"""Parses and matches policies and ACLs, independently of any stored state."""

@@ -75,7 +75,7 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
     if "Principal" not in item:
         raise MalformedPolicy(
             "Every statement of a trust policy must contain a Principal."
-        ) from InvalidField("Principal", "this field is missing")
+        ) from InvalidField("Principal", "the value must be a mapping of principals")
     actions, excludes_actions = element_or_negation(item, "Action")
     return Statement(
         number,

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
     from tests.support.target import Target
 
 KEYS = {"master_key": "5e" * 32, "kms_keys": [f"first:{'6f' * 32}"]}
-HOOK = {"notifications": {"webhook": [{"name": "hook", "url": "http://127.0.0.1:1/"}]}}
+WEBHOOK = {"name": "hook", "url": "http://127.0.0.1:1/"}
+HOOK = {"notifications": {"webhook": [WEBHOOK]}}
 pytestmark = pytest.mark.parametrize(
     "target",
     [pytest.param({"storage": {"encryption": KEYS}, **HOOK}, id="with-keys")],
@@ -169,6 +170,19 @@ def test_a_resource_notices_what_somebody_changed_and_puts_it_right(
     assert buckets.settings(name, {"versioning": None}) == {"versioning": "Enabled"}
 
 
+@pytest.fixture
+def as_root(target: Target, root_credentials) -> Connection:
+    return Connection(
+        target.endpoint, target.region, root_credentials.access_key, root_credentials.secret_key
+    )
+
+
+@pytest.fixture
+def root_bucket(as_root: Connection) -> Iterator[str]:
+    yield "stack-bucket"
+    BucketKind(as_root).delete("stack-bucket", {})
+
+
 def stack_inputs(name: str, **settings: Any) -> dict[str, Any]:
     node = {"name": "a", "port": 9000, "metrics_port": 9001, "devices": [{"path": "data"}]}
     region = {"name": "eu", "nodes": [node], "buckets": [{"name": name, **settings}]}
@@ -176,10 +190,8 @@ def stack_inputs(name: str, **settings: Any) -> dict[str, Any]:
     return {"bucket": name, **bucket.settings}
 
 
-def test_quotas_and_notification_rules_are_applied_refreshed_and_removed(
-    connection, buckets, new_bucket_name
-):
-    kind, admin, name = BucketKind(connection), AdminClient(connection), new_bucket_name
+def test_quotas_and_notification_rules_are_applied_refreshed_and_removed(as_root, root_bucket):
+    kind, admin, name = BucketKind(as_root), AdminClient(as_root), root_bucket
     rules = [{"target": "hook", "prefix": "a b+", "suffix": ".jpg"}]
     inputs = stack_inputs(name, quota_bytes="1MiB", quota_objects=0, notifications=rules)
     _, state = kind.create(inputs)
@@ -187,7 +199,8 @@ def test_quotas_and_notification_rules_are_applied_refreshed_and_removed(
     assert (admin.quota(name)["max_bytes"], admin.quota(name)["max_objects"]) == (2**20, 0)
 
     admin.change_quota(name, {"max_objects": None})
-    buckets.configure(name, {"notifications": None})
+    with Buckets(as_root) as buckets:
+        buckets.configure(name, {"notifications": None})
     drifted = kind.read(name, state, inputs).state
     assert kind.diff(drifted, inputs).keys() == {"quota_objects", "notifications"}
     state = kind.update(name, drifted, inputs)
@@ -197,8 +210,8 @@ def test_quotas_and_notification_rules_are_applied_refreshed_and_removed(
     assert kind.diff(kind.read(name, state, inputs).state, stack_inputs(name)) == {}
 
 
-def test_a_stack_keeps_the_quota_and_rules_that_it_never_declared(connection, new_bucket_name):
-    kind, name = BucketKind(connection), new_bucket_name
+def test_a_stack_keeps_the_quota_and_rules_that_it_never_declared(as_root, root_bucket):
+    kind, name = BucketKind(as_root), root_bucket
     outside = stack_inputs(name, quota_objects=5, notifications=[{"target": "hook"}])
     kind.create(outside)
     inputs = stack_inputs(name)

@@ -45,7 +45,7 @@ def read_trust_policy(value: Mapping[str, Any], path: str) -> dict[str, Any]:
     statements = policy.get("Statement")
     is_list = isinstance(statements, list)
     for position, statement in enumerate(policy["Statement"] if is_list else [statements]):
-        if isinstance(statement, dict) and not isinstance(statement.get("Principal"), dict):
+        if isinstance(statement, dict) and not isinstance(statement.get("Principal", {}), dict):
             raise TopologyError(
                 f"{path}.Statement{f'[{position}]' if is_list else ''}.Principal",
                 "the value must be a mapping, such as {AWS: user/NAME}",

@@ -65,6 +65,7 @@ def test_only_independent_regions_may_declare_the_same_role():
 def test_policies_accept_the_actions_and_keys_of_iam_sts_and_the_admin_api():
     keys = {"login.example.com:sub": "a", "127.0.0.1:8443/realm:aud": "b"}
     grant = ALLOW | {"Principal": "*", "Condition": {"StringEquals": keys}}
+    grant["Resource"] = "arn:aws:s3:::photos/*"
     own = ALLOW | {
         "Action": ["iam:CreateRole", "sts:AssumeRole", "admin:List*"],
         "Condition": {"StringEquals": {"iam:PolicyARN": "a", "sts:ExternalId": "b"}},

@@ -385,10 +385,14 @@ async def test_a_node_is_not_ready_before_its_declarations_are_applied(sites: Si
     [
         ('"private"\n', '"photos"\n', r"buckets\[1\]\.name .*buckets\[0\] has the same name"),
         ("Expiration", "Expiry", r"\[0\]\.lifecycle \(photos\): the key Rules\[0\]\.Expiry is un"),
-        ("Days = 30", "Days = 0", r"lifecycle \(photos\): Rules\[0\]: 'Days'"),
-        ("Filter = {}, ", "", r"Rules\[0\] has no Filter"),
+        (
+            "Days = 30",
+            "Days = 0",
+            r"lifecycle \(photos\): Rules\[0\]\.Expiration\.Days: .* 1 or more",
+        ),
+        ("Filter = {}, ", "", r"Rules\[0\]: this rule has no Filter"),
         ('["GET"]', '["PATCH"]', r"cors \(photos\): .*PATCH"),
-        ('Team = "web"', 'Team = "a,b"', r"tags \(photos\): tag 'Team'"),
+        ('Team = "web"', 'Team = "a,b"', r"tags \(photos\): Team: a tag value"),
         ('"AES256"', '"aws:kms"', r"encryption \(photos\): this server has no KMS key"),
         ('target = "hook"', 'target = "hock"', r"notifications \(photos\): .*hook:webhook"),
         ('anonymous = "read"', "policy = {Statement = []}", r"buckets\[0\]\.policy \(photos\)"),

@@ -23,7 +23,7 @@ from rucket.model.notifications import (
     NOTIFICATION,
 )
 from rucket.model.quotas import QUOTA, BucketQuota
-from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX, check_policy
+from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.declarations.plan import (
     Declarations,
@@ -37,6 +37,7 @@ from rucket.service.identity.principals import BUILT_IN_PREFIX
 from rucket.service.identity.user_administration import NewAccessKey, check_field
 from rucket.state.iam.quotas import MANAGED_SIZE_MAX
 from rucket.validation import declared_buckets
+from rucket.validation.declared_policies import read_bucket_policy
 from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION
 from rucket.wire.xml.writer import write_server_side_encryption_configuration
 
@@ -126,7 +127,7 @@ def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) 
     is_public = False
     with location.checking("policy_file" if bucket.policy_file else "policy"):
         if (policy := _bucket_policy(bucket)) is not None:
-            is_public = check_policy(policy, bucket.name).is_public
+            is_public = read_bucket_policy(policy, bucket.name).is_public
             documents[kinds.POLICY] = policy
     if bucket.object_lock:
         documents[kinds.OBJECT_LOCK] = _object_lock(bucket)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import ClientError
 
+from rucket_platform.clients.listings import keys_of
 from rucket_platform.verify.node_checks import require_running_job
 from rucket_platform.verify.results import CheckEnded, Evidence, Status, require
 from rucket_platform.verify.runner import status_of
@@ -96,7 +97,7 @@ class Direction:
 
 def _count_objects(client: Any, bucket: str) -> int | None:
     try:
-        return len(client.list_objects_v2(Bucket=bucket).get("Contents", ()))
+        return sum(1 for _ in keys_of(client, Bucket=bucket))
     except ClientError as error:
         if status_of(error) != 404:
             raise

@@ -22,6 +22,7 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.iam import IamClient
+from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.s3 import Buckets, bucket_location, s3_client
 from rucket_platform.errors import AdminApiError, PlatformError, ResourceRefused
 from rucket_platform.targets.target import Account
@@ -207,7 +208,8 @@ def _delete_own_buckets(account: Connection) -> None:
             with suppress(ClientError):
                 client.delete_bucket_policy(Bucket=name)
                 client.get_object_lock_configuration(Bucket=name)
-                for version in client.list_object_versions(Bucket=name).get("Versions", ()):
+                pages = pages_of(client, "list_object_versions", Bucket=name)
+                for version in (each for page in pages for each in page.get("Versions", ())):
                     client.put_object_legal_hold(
                         Bucket=name,
                         Key=version["Key"],

@@ -39,6 +39,7 @@ async def write_large_and_fail(regions: CoordinatedRegions, *, is_locked: bool) 
     """Write an object that only us and ap store completely, then isolate us. Return the ETag."""
     await regions.create_bucket("state", "Global", is_locked=is_locked)
     await regions.converge()
+    regions.streams.cut.add(("ap", "eu"))  # Otherwise a background job may forward the object.
     etag = (await regions.do("us", "PUT /state/key", LARGE)).headers["etag"]
     await regions.tasks.sleep(2)
     regions.isolate("us")

@@ -59,7 +59,7 @@ def test_settings_take_units_wherever_they_are_sizes_or_durations() -> None:
 def test_every_number_with_a_unit_has_one_that_is_known() -> None:
     """By its name; and no text is taken for such."""
     fields = list(_fields(Settings))
-    numbers = {name for name, field in fields if field.annotation in {int, float}}
+    numbers = {name for name, field in fields if field.annotation in {int, float, int | None}}
 
     assert {name for name, _ in fields if unit_of(name)} <= numbers
     assert {name for name in numbers if "bytes" in name} <= set(filter(unit_of, numbers))

@@ -79,5 +79,8 @@ def test_no_code_reads_a_listing_without_the_checks() -> None:
     }
     assert found == {
         "chaos/execution.py",  # checks only that the server responds
+        "conformance/configuration.py",  # reads only the owner
+        "loadtests/bench/fixture_session.py",  # times single requests
+        "platform/rucket_platform/verify/node_checks.py",  # checks only that the server responds
         "platform/rucket_platform/stacks/example_commands.py",  # prints an example for users
     }

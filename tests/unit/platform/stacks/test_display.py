@@ -29,7 +29,9 @@ def test_preview_shows_a_changed_iam_policy():
 def test_only_the_internal_guards_are_hidden():
     schema = json.loads(asyncio.run(RucketProvider(None).get_schema(None)).schema)
 
-    hidden = {token for token in schema["resources"] if _preview_update(token)[0] == 0}
+    # A component only groups other resources, and has no changes of its own.
+    tokens = [token for token, each in schema["resources"].items() if not each.get("isComponent")]
+    hidden = {token for token in tokens if _preview_update(token)[0] == 0}
 
     internal = ("AccessKey", "ChangeCheck", "Identity", "KeyBackup", "RemovalGuard")
     assert hidden == {f"rucket:platform:{name}" for name in internal}

@@ -40,7 +40,7 @@ def bench(tmp_path, monkeypatch):
     monkeypatch.setattr(program, "commit", lambda: state.before[0])
     monkeypatch.setattr(program, "_busy_cores", lambda: state.before[1])
     monkeypatch.setattr(program, "_measure", measure)
-    PAGE.parent.mkdir()
+    PAGE.parent.mkdir(parents=True)
     PAGE.write_text(PAGE_TEXT)
     program.README.write_text("<!-- generated: headline --><!-- end: headline -->")
     return state

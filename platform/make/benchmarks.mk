@@ -36,6 +36,10 @@ bench-blobs: .venv/installed ## Measure durable blob writes per second, as files
 bench-objects: .venv/installed ## Measure one node's store with millions of small objects: make bench-objects ARGS="--objects 10000000"
 	@.venv/bin/python -m tests.benchmarks.small_objects_store $(ARGS)
 
+.PHONY: bench-cold-index
+bench-cold-index: .venv/installed ## Measure writes to an index that is four times larger than memory (needs root)
+	@.venv/bin/python -m tests.benchmarks.cold_index $(ARGS)
+
 .PHONY: bench-jobs
 bench-jobs: .venv/installed ## Fail if ten times the objects cost a background job more than twelve times the CPU: make bench-jobs ARGS="--only repair scrub"
 	@.venv/bin/python -m tests.benchmarks.growth $(ARGS)

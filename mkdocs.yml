@@ -110,6 +110,7 @@ nav:
       - internals/architecture.md
       - internals/consensus-and-erasure-coding.md
       - internals/invariants.md
+      - internals/object-import.md
       - internals/on_disk_format.md
       - internals/testing.md
       - internals/decisions/README.md

@@ -30,6 +30,8 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.dates import parse_iso8601
 from rucket.model.hlc import physical_ms_of
+from rucket.model.imported_ids import modified_ms
+from rucket.model.imports import is_importing
 from rucket.model.replication import REPLICATION
 from rucket.model.storage_classes import CLASSES_BY_COLDNESS, may_transition
 from rucket.ports.jobs import JobName
@@ -165,7 +167,7 @@ class LifecyclePass:
         buckets = iter_buckets(self._context)
         for bucket in [each async for each in buckets if LIFECYCLE in each.configurations]:
             rules = rules_of(bucket.configurations[LIFECYCLE])
-            if rules.enabled:
+            if rules.enabled and not is_importing(bucket):
                 actions = BucketActions(self._context, self._record_action, self._catch_up, bucket)
                 await self._scan_versions(bucket, rules, actions)
                 await self._scan_uploads(bucket, rules.enabled, actions)
@@ -298,7 +300,7 @@ class LifecyclePass:
 
         The result is empty if the rule never expires the version.
         """
-        expiration, created_ms = rule.expiration, physical_ms_of(version.metadata.hlc)
+        expiration, created_ms = rule.expiration, modified_ms(version.metadata)
         if expiration is None:
             return ()
         return self._due_times_ms(expiration.days, expiration.date, created_ms)
@@ -337,7 +339,7 @@ class LifecyclePass:
         current_class, due = version.metadata.storage_class, list[str]()
         for rule in matching:
             if version.noncurrent_since_ms is None:
-                created_ms = physical_ms_of(version.metadata.hlc)
+                created_ms = modified_ms(version.metadata)
                 due += [
                     transition.storage_class
                     for transition in rule.transition

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import CorruptionError, OperatingError, S3Error
 from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
-from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
+from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.imported_ids import modified_ms
 from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
@@ -187,7 +188,7 @@ class BucketActions:
         elif version >= REVISIONS_VERSION:
             condition = DeleteCondition(revision_condition(metadata))
         elif adds_marker:
-            modified_s = physical_ms_of(metadata.hlc) // 1000
+            modified_s = modified_ms(metadata) // 1000
             condition = DeleteCondition(metadata.etag, if_match_last_modified_s=modified_s)
         command = DeleteObject(
             new_commit_id(context, is_replicated=not adds_marker),

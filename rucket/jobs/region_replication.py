@@ -42,8 +42,9 @@ from rucket.model.errors import (
     RegionRejectedError,
     RegionUnreachableError,
 )
-from rucket.model.feature_versions import IAM_VERSION
+from rucket.model.feature_versions import IAM_VERSION, IMPORTS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
+from rucket.model.imported_ids import is_imported
 from rucket.model.records import StreamPosition
 from rucket.model.region_messages import PROTOCOL_VERSION, Batch, Result
 from rucket.ports.jobs import JobName
@@ -66,6 +67,7 @@ from rucket.service.region_support import LACKS_IAM_KEY
 from rucket.state.changes import (
     BucketChange,
     EntityChange,
+    VersionChange,
     changes_of,
     should_replicate,
 )
@@ -382,7 +384,20 @@ class RegionStream:
     async def _withhold_unsupported(self, changes: Sequence[Change]) -> Sequence[Change]:
         """Filters out the entities that the other region does not support, and durably records that
         entities were withheld.
+
+        Raises:
+            RegionRejectedError: The other region could not resolve the ID of an imported version.
         """
+        if self._peer_version < IMPORTS_VERSION and any(
+            isinstance(each, VersionChange)
+            and each.version
+            and is_imported(each.version.version_id)
+            for each in changes
+        ):
+            raise RegionRejectedError(
+                f"region {self._ports.other.name} cannot store imported objects. Upgrade that "
+                "region and finalize the upgrade"
+            )
         supported = [
             change
             for change in changes

@@ -108,6 +108,11 @@ def hides_content(encoded: bytes | None) -> bool:
     return encoded is not None and decode_encryption_record(encoded).method != SSE_S3
 
 
+def has_md5_etag(metadata: ObjectMetadata) -> bool:
+    """Returns whether an object's ETag is known to be the MD5 of its data."""
+    return not (metadata.parts or metadata.streams or hides_content(metadata.encryption))
+
+
 def streams_of(metadata: ObjectMetadata) -> tuple[Stream, ...]:
     """Returns the streams of an encrypted object in order.
 

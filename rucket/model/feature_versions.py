@@ -38,6 +38,7 @@ DELEGATION_VERSION: Final = 6  # All nodes enforce a `Delegation`.
 DELETION_MARKERS_VERSION: Final = 6  # Deleted groups and policies leave a marker.
 EXPIRATIONS_VERSION: Final = 6  # Commands may carry the facts behind a lifecycle action.
 IGNORED_ACLS_VERSION: Final = 6  # A bucket can ignore ACLs.
+IMPORTS_VERSION: Final = 6  # Versions can be imported with the IDs of another store.
 MASTER_KEYS_VERSION: Final = 6  # The index records master keys and their usage.
 PENDING_FROM_VERSION: Final = 6  # Every node retries and reports pending versions.
 RECORDED_PURGES_VERSION: Final = 6  # The index records which tombstones may have been purged.

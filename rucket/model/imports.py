@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
@@ -38,6 +39,7 @@ class ImportState(msgspec.Struct, frozen=True):
         source: Identifies the source bucket. It must not contain credentials.
         pass_id: The only pass that may change the bucket.
         region: The region that runs the import, or an empty string without other regions.
+        changed_ms, changed_hlc: The time at which the last pass began or the import ended.
     """
 
     phase: Literal["none", "running", "finished", "abandoned"] = "none"
@@ -47,6 +49,7 @@ class ImportState(msgspec.Struct, frozen=True):
     started_ms: int = 0
     changed_ms: int = 0
     region: str = ""
+    changed_hlc: int = 0
 
 
 class ImportControl(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -80,7 +83,8 @@ class PutVersion(_Change, frozen=True, tag="put"):
             the past. The default is `modified_ms << 16`.
         etag: The source's ETag without quotes.
         etag_is_md5: Whether the ETag derives from the data, so that the server can verify it.
-        headers: Content headers and `x-amz-meta-*` headers, with lowercase names.
+        headers: Content headers and `x-amz-meta-*` headers, with lowercase names. Values are the
+            bytes of the source's response, decoded as Latin-1.
         legal_hold: None if the version has never had a legal hold.
         upload_id: The upload that holds the data. If it is empty, the data is in the request.
         piece_etags: The ETags that the server returned for the upload's pieces, in order.
@@ -156,7 +160,7 @@ class StoredVersions(msgspec.Struct, frozen=True):
 
 
 _NO_IMPORT: Final = ImportState()
-_decode_state: Final = msgspec.json.Decoder(ImportState).decode
+_decode_state: Final = lru_cache(maxsize=256)(msgspec.json.Decoder(ImportState).decode)
 
 
 def import_of(bucket: BucketInfo) -> ImportState:
@@ -168,6 +172,11 @@ def import_of(bucket: BucketInfo) -> ImportState:
 def is_importing(bucket: BucketInfo) -> bool:
     """Returns whether an import has exclusive write access to a bucket."""
     return import_of(bucket).phase == "running"
+
+
+def import_end_hlc(bucket: BucketInfo) -> int:
+    """Returns when a bucket's import ended, which is in the far future while the import runs."""
+    return 2**63 if is_importing(bucket) else import_of(bucket).changed_hlc
 
 
 def encode_manifest(changes: Sequence[Change]) -> bytes:

@@ -8,7 +8,7 @@ meaning of a field requires a new row format_version (`rucket.state.rows`).
 bytes.
 
 Times are HLC timestamps stored as u64 (`rucket.model.hlc`). S3's Last-Modified is the physical part
-of the timestamp.
+of the timestamp, except for imported versions (`rucket.model.imported_ids`).
 """
 
 from __future__ import annotations
@@ -161,6 +161,9 @@ class ObjectMetadata(Record, frozen=True):
     parts of its own. In that case, `streams` describes the separately encrypted sections of the
     data. `had_legal_hold` records whether a legal hold was ever set to ON or OFF, because responses
     distinguish a released hold from no hold.
+
+    An imported version also has `streams` if its ETag could not be verified. Every copy of the ETag
+    keeps that field, so the ETag is never mistaken for an MD5.
     """
 
     version_id: bytes
@@ -273,6 +276,7 @@ class BucketStatistics(Record, frozen=True):
         delete_marker_count: the number of delete markers, current or not.
         versioning: a copy of `BucketInfo.versioning`, so that a write reads only this bucket row.
         quota: None if the bucket has no quota. The field is then omitted from the row.
+        is_importing: whether an import excludes other writers. The row omits a false value.
     """
 
     object_count: int = 0
@@ -283,6 +287,7 @@ class BucketStatistics(Record, frozen=True):
     delete_marker_count: int = 0
     versioning: str = ""
     quota: QuotaCounters | None = None
+    is_importing: bool = False
 
 
 class MultipartUpload(Record, frozen=True):

@@ -2,7 +2,7 @@
 
 Versions are indexed by timestamp, so a version ID resolves with a single lookup. Together, the
 timestamp and the ID take 24 bytes, which are encoded as 32 URL-safe base64 characters. The first
-character is a letter.
+character is a letter. Imported versions keep their IDs (`rucket.state.version_aliases`).
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
+from rucket.model.imported_ids import IMPORTED_ID_BYTES_MIN, foreign_id_of
 from rucket.model.records import NULL_VERSION, VersionName
 
 if TYPE_CHECKING:
@@ -34,6 +35,8 @@ def format_version_id(hlc: int, version_id: bytes, *, is_null_version: bool) -> 
     """Formats a timestamp and an internal ID as a client-visible version ID."""
     if is_null_version:
         return NULL_VERSION_ID
+    if len(version_id) > IMPORTED_ID_BYTES_MIN:
+        return foreign_id_of(version_id)
     return base64.urlsafe_b64encode(_HLC.pack(hlc) + version_id).decode()
 
 

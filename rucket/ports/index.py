@@ -49,6 +49,7 @@ class Table(enum.IntEnum):
     REGISTERS = 22
     ENTITIES = 23
     IAM_LINKS = 24
+    VERSION_ALIASES = 25
 
 
 Row = tuple[bytes, bytes]

@@ -23,6 +23,8 @@ from rucket.state.commands import (
     AbortMultipartUpload,
     Audited,
     ChangeClusterNode,
+    ChangeImport,
+    ChangeImportedVersion,
     ChangeObject,
     ClearLeftovers,
     Command,
@@ -86,6 +88,7 @@ from rucket.state.rules import (
     entity_rules,
     extent_rules,
     iam_user_commands,
+    import_rules,
     multipart_rules,
     object_rules,
     stream_rules,
@@ -162,7 +165,7 @@ def took_effect(command: Command, outcome: Outcome) -> bool:
     if not isinstance(outcome, Committed):
         return False
     match command:
-        case CreateBucket():
+        case CreateBucket() | ChangeImport():
             return not outcome.existed
         case DeleteObject():
             return outcome.existed
@@ -256,6 +259,12 @@ def apply_command(
             return cluster_rules.declare_placement(command, hlc, transaction)
         case ForgetCluster():
             return cluster_rules.forget_cluster(hlc, transaction)
+        case ChangeImport():
+            return import_rules.change_import(command, hlc, transaction)
+        case ChangeImportedVersion():
+            return import_rules.change_version(command, hlc, transaction, removal)
+        case MergeVersion() if command.imported is not None:
+            return import_rules.import_version(command, hlc, transaction, removal)
         case MergeVersion() if command.bucket is not None:
             return bucket_revival.merge_with_bucket(command, hlc, transaction, removal)
         case MergeVersion():

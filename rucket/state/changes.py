@@ -15,6 +15,8 @@ from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
+    ChangeImport,
+    ChangeImportedVersion,
     ChangeObject,
     CompleteMultipartUpload,
     CreateBucket,
@@ -146,7 +148,7 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (VersionChange(*location, command.version if has_version_id else None, hlc),)
         case CreateBucket() | DeleteBucket():
             return (BucketChange(command.name, hlc),)
-        case PutBucketConfiguration() | PutBucketVersioning():
+        case PutBucketConfiguration() | PutBucketVersioning() | ChangeImport():
             return (BucketChange(command.bucket_name, hlc),)
         case PutUser():
             return (UserChange(command.user.name, command.user.canonical_id),)
@@ -163,6 +165,16 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (AccessKeyChange(command.access_key_id),)
         case MergeBucket():
             return (BucketChange(command.state.name, hlc),)
+        case ChangeImportedVersion():
+            place = command.bucket_id, command.bucket_name, command.key, command.version
+            return (
+                RemovalChange(*place) if command.changes is None else VersionChange(*place, hlc),
+            )
+        case MergeVersion(imported=terms) if terms is not None:
+            location = command.bucket_id, command.bucket_name, command.key
+            created = VersionChange(*location, name_of(command.metadata))
+            replaced = () if terms.replaced is None else (RemovalChange(*location, terms.replaced),)
+            return created, *replaced
         case MergeVersion():
             return () if command.bucket is None else (BucketChange(command.bucket_name, hlc),)
         case MergeUser():

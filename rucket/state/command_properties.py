@@ -64,6 +64,9 @@ _ROWS: Final[dict[type[Record], tuple[FullDisk, bool, bool, bool, bool, bool]]] 
     c.PutBucketConfiguration:  (_INSPECT, True,   True,   False,  False,  True),
     c.PutBucketVersioning:     (_ACCEPT,  True,   False,  False,  False,  True),
     c.GiveBucket:              (_ACCEPT,  False,  False,  False,  False,  True),
+    # Imports
+    c.ChangeImport:            (_ACCEPT,  True,   True,   False,  False,  True),
+    c.ChangeImportedVersion:   (_INSPECT, True,   False,  False,  False,  False),
     # Identities
     c.PutUser:                 (_INSPECT, True,   False,  False,  False,  True),
     c.DeleteUser:              (_ACCEPT,  True,   False,  False,  False,  True),

@@ -20,7 +20,7 @@ the command has no new blobs (`rucket.state.rules.abandoned_blobs`).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, get_args
+from typing import TYPE_CHECKING, Annotated, Literal, get_args
 
 import msgspec
 
@@ -507,6 +507,19 @@ class EndStream(Record, frozen=True, tag=25):
     name: str
 
 
+class ImportTerms(Record, frozen=True):
+    """The conditions under which an import stores a version.
+
+    Attributes:
+        replaced: The version that must currently have the new version's ID, if any.
+        asked_at_ms: See `DeleteObject`.
+    """
+
+    pass_id: str
+    replaced: VersionName | None = None
+    asked_at_ms: int = 0
+
+
 class MergeVersion(Record, frozen=True, tag=26):
     """Inserts a version or delete marker from another region, ordered by its timestamp.
 
@@ -516,6 +529,9 @@ class MergeVersion(Record, frozen=True, tag=26):
 
     `bucket` replaces `bucket_id` if the bucket has been deleted here. It requires cluster version 6
     (`rucket.state.rules.bucket_revival`).
+
+    `imported` is set if the version comes from an import. The upload then belongs to the version's
+    own bucket and key. It requires cluster version 6 (`rucket.state.rules.import_rules`).
     """
 
     commit_id: Id
@@ -529,6 +545,35 @@ class MergeVersion(Record, frozen=True, tag=26):
     winner: VersionName | None = None
     blobs_begun_hlc: int = 0
     bucket: BucketState | None = None
+    imported: ImportTerms | None = None
+
+
+class ChangeImport(Record, frozen=True, tag=48):
+    """Begins a pass of an import, or ends the import. Requires cluster version 6."""
+
+    commit_id: Id
+    bucket_id: BucketNumber
+    bucket_name: str
+    action: Literal["begin", "finish", "abandon"]
+    source: str = ""
+    pass_id: str = ""
+    region: str = ""
+
+
+class ChangeImportedVersion(Record, frozen=True, tag=49):
+    """Changes an imported version, or deletes it if `changes` is None.
+
+    Requires cluster version 6.
+    """
+
+    commit_id: Id
+    bucket_id: BucketNumber
+    bucket_name: str
+    key: str
+    version: VersionName
+    pass_id: str
+    changes: ObjectChanges | None = None
+    asked_at_ms: int = 0
 
 
 class MergeRemoval(Record, frozen=True, tag=27):
@@ -787,6 +832,8 @@ Command = (
     | NoteStream
     | EndStream
     | MergeVersion
+    | ChangeImport
+    | ChangeImportedVersion
     | MergeRemoval
     | MergeBucket
     | MergeUser

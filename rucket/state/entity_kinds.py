@@ -10,7 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.feature_versions import IMPORTS_VERSION
+from rucket.model.imports import IMPORT
 from rucket.ports.index import Table
+from rucket.state.bucket_scan import buckets_with
 from rucket.state.entities import kind_prefix
 from rucket.state.iam.kinds import RECORD_KINDS
 from rucket.state.iam.record_view import RecordView
@@ -113,10 +116,12 @@ def without_repeated_grants(
 
 
 def required_cluster_version(snapshot: Snapshot) -> int:
-    """Returns the cluster version required by an index's entities, or 0 if it has no entities."""
+    """Returns the cluster version required by an index's entities and imports, or else 0."""
     versions = [
         kind.since_version
         for number, kind in KINDS.items()
         if snapshot.scan(Table.ENTITIES, kind_prefix(number), prefix_end(kind_prefix(number)), 1)
     ]
+    if any(buckets_with(snapshot, IMPORT)):
+        versions.append(IMPORTS_VERSION)
     return max(versions, default=0)

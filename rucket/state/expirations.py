@@ -14,6 +14,7 @@ import msgspec
 from rucket.model.configurations import LIFECYCLE, PLACEMENT
 from rucket.model.errors import PreconditionFailed
 from rucket.model.hlc import physical_ms_of
+from rucket.model.imports import is_importing
 from rucket.model.records import VersionName
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
@@ -55,7 +56,7 @@ def rules_hold(snapshot: Snapshot, rules: ExaminedRules, hlc: int) -> bool:
     if rules.deadline_ms and physical_ms_of(hlc) > rules.deadline_ms:
         return False
     bucket = find_bucket(snapshot, rules.bucket_name)
-    return bucket is not None and rules_digest(bucket) == rules.digest
+    return bucket is not None and not is_importing(bucket) and rules_digest(bucket) == rules.digest
 
 
 def version_holds(snapshot: Snapshot, bucket_id: int, key: str, examined: ExaminedVersion) -> bool:

@@ -34,6 +34,7 @@ from rucket.state.rows import (
     version_row_key,
     versions_prefix,
 )
+from rucket.state.version_aliases import add_alias, remove_alias
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Content, ObjectMetadata
@@ -144,6 +145,7 @@ def insert_version(
     The caller must have acquired references to the blobs. If the new version is a null version, the
     key must not already have one.
     """
+    add_alias(transaction, bucket_id, key, new[0])
     newest = newest_version(transaction, bucket_id, key, statistics)
     if newest is None or is_newer(new[0], newest[0]):
         current = None if newest is None or newest[0].is_delete_marker else newest
@@ -190,6 +192,7 @@ def remove_version(
     If it was the newest, the next version becomes current and keeps its original timestamp.
     """
     metadata, content = removed
+    remove_alias(transaction, bucket_id, key, metadata)
     counts = _Counts(transaction, bucket_id, statistics)
     is_current = not statistics.versioning or _is_current(transaction, bucket_id, key, metadata)
     if is_current:

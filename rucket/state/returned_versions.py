@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import RETURNED_VERSIONS_VERSION
+from rucket.model.imported_ids import written_hlc
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -41,5 +42,5 @@ def record_if_returned(transaction: Transaction, merged: ObjectMetadata, hlc: in
     local = transaction.get(Table.META, JOINED_REGION_NAME)
     is_own = bool(local) and merged.home_region.encode() in (local, b"")
     if is_own and cluster_version(transaction) >= RETURNED_VERSIONS_VERSION:
-        version_hlc = max(merged.hlc, returned_versions(transaction).version_hlc)
+        version_hlc = max(written_hlc(merged), returned_versions(transaction).version_hlc)
         transaction.put(Table.STREAMS, _ROW_KEY, _CODEC.encode(ReturnedVersions(version_hlc, hlc)))

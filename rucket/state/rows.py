@@ -30,6 +30,7 @@
 | REGISTERS         | see `rucket.state.registers`             | Register                     |
 | ENTITIES          | see `rucket.state.entities`              | Entity                       |
 | IAM_LINKS         | see `rucket.state.iam.links`             | see `rucket.state.iam.links` |
+| VERSION_ALIASES   | see `rucket.state.version_aliases`       | empty                        |
 
 Numbers in keys are big-endian, so they sort in byte order. Bucket IDs are u64 and part numbers are
 u16. ~hlc is 2^64-1 minus the timestamp, so the newest version sorts first.
@@ -192,7 +193,7 @@ class ExtensibleCodec(Codec[T]):
 
 
 class _StatisticsCodec(Codec[BucketStatistics]):
-    """A codec for bucket counters that omits the last field if the bucket has no quota.
+    """A codec for bucket counters that omits the last fields without a quota or an import.
 
     The rows are then identical to those written by older nodes.
 
@@ -201,9 +202,10 @@ class _StatisticsCodec(Codec[BucketStatistics]):
 
     @override
     def encode(self, record: BucketStatistics) -> bytes:
-        if record.quota is None:
-            return self._prefix + _encoder.encode(msgspec.structs.astuple(record)[:-1])
-        return self._prefix + _encoder.encode(record)
+        if record.is_importing:
+            return self._prefix + _encoder.encode(record)
+        end = -2 if record.quota is None else -1
+        return self._prefix + _encoder.encode(msgspec.structs.astuple(record)[:end])
 
 
 BUCKET = Codec(BucketInfo)

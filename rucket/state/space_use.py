@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.configurations import ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from rucket.state.command_properties import FullDisk, properties_of, unhandled
 from rucket.state.commands import (
+    ChangeImportedVersion,
     ChangeObject,
     MergeVersion,
     PutBucketConfiguration,
@@ -39,6 +40,8 @@ def consumes_space(command: Record) -> bool:
         case ChangeObject():
             # Lock changes are allowed, because a lock may block a delete.
             return bool(command.changes.tags)
+        case ChangeImportedVersion(changes=changes):
+            return changes is not None and bool(changes.tags)
         case MergeVersion(metadata=metadata, content=content):
             # Without content, the command only merges the ACL, tags and locks of a stored version.
             return metadata.is_delete_marker or content.inline is not None or bool(content.extents)

@@ -61,7 +61,7 @@ from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_r
 from rucket.wire.s3.early_headers import early_headers
 from rucket.wire.s3.exchange import Exchange, close_chunks
 from rucket.wire.s3.minio_extensions import refuse_minio_extensions
-from rucket.wire.s3.objects.object_request import prefetch_rows
+from rucket.wire.s3.objects.object_request import prefetch_rows, with_resolved_version
 from rucket.wire.s3.operational_errors import transient_error_response
 from rucket.wire.s3.protocol.body import (
     NO_BODY,
@@ -399,6 +399,8 @@ class _S3Application:
         request = self._request(
             exchange, target, query, headers, authenticated.requester, body, put_guard
         )
+        if query.pairs:
+            request = await with_resolved_version(request, context)
         if request.bucket is not None:
             await prefetch(context, partial(prefetch_rows, request))
         if context.peer_regions:

@@ -10,6 +10,7 @@ from rucket.model.configurations import Tag, encode_configuration
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, encode_encryption_record
 from rucket.model.entities import Entity, EntityWrite
+from rucket.model.imported_ids import imported_id, origin_of
 from rucket.model.notifications import (
     EventOrigin,
     FilterRule,
@@ -78,6 +79,8 @@ from rucket.state.commands import (
     AbortMultipartUpload,
     Attributed,
     ChangeClusterNode,
+    ChangeImport,
+    ChangeImportedVersion,
     ChangeObject,
     ChosenPart,
     ClearLeftovers,
@@ -297,6 +300,8 @@ COMMANDS: list[Command] = [
     DeclareMasterKeys(ID, "one", (bytes(range(8)),), ("one", "two")),
     CountMasterKeyUsage(ID, b"\x05row", 500),
     RewrapConflict(ID, b"row", b"expected", b"record"),
+    ChangeImport(ID, 7, "bucket", "begin", "https://old.example.com/bucket", "pass", "eu"),
+    ChangeImportedVersion(ID, 7, "bucket", "key", VersionName(HLC, OTHER_ID), "pass", None, 1),
 ]
 
 OUTCOMES: list[Outcome] = [
@@ -340,6 +345,7 @@ def golden_bytes() -> dict[str, bytes]:
         "packed-segment.v1": _packed_segment(),
         "moved-map.v1": encode_relocation_map(PACKED_SEGMENT_ID, MOVED_PLACES),
         "blob-tail.v1": encode_tail(ID, 300_000, [1, 2, 0xFFFFFFFF]),
+        "imported-id.v1": imported_id(ID, origin_of("source", "key"), 1_790_000_000_000, "v1"),
         "row-object.v1": rows.OBJECT.encode(METADATA),
         "row-content.v1": rows.CONTENT.encode(CONTENT),
         "row-bucket.v1": rows.BUCKET.encode(BUCKET),

@@ -21,6 +21,7 @@ import msgspec
 
 from rucket.jobs.bucket_replication.sender import key_versions, run_all
 from rucket.model.hlc import physical_ms_of
+from rucket.model.imports import is_importing
 from rucket.service.bucket_replication.notes import (
     COMPARISON,
     comparisons_of,
@@ -82,6 +83,7 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
             each
             for each in comparisons
             if not _awaits_rule(sender, snapshot, each[2])
+            and not _awaits_import(snapshot, each[2])
             and not _awaits_backfill(sender, snapshot, each[2])
         )
         if (first := next(ready, None)) is None:
@@ -128,6 +130,12 @@ def _awaits_rule(sender: Sender, snapshot: Snapshot, pending: PendingComparison)
     if any(span.since_hlc >= pending.until_hlc for span in spans):
         return False
     return sender.context.clock.wall_ms() - physical_ms_of(pending.since_hlc) < _RULE_WAIT_MS
+
+
+def _awaits_import(snapshot: Snapshot, pending: PendingComparison) -> bool:
+    """Returns whether an import may still add older versions to the bucket, or remove versions."""
+    bucket = find_bucket(snapshot, pending.bucket)
+    return bucket is not None and is_importing(bucket)
 
 
 def _awaits_backfill(sender: Sender, snapshot: Snapshot, pending: PendingComparison) -> bool:

@@ -29,6 +29,7 @@ from rucket.jobs.bucket_replication.logged_changes import (
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import LogPositionLostError, OperatingError, S3Error
+from rucket.model.imports import import_end_hlc
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.notes import (
@@ -263,11 +264,11 @@ class Follower:
                 if found.bucket_id in self._replicated_buckets:
                     changes.append(found)
             elif isinstance(found, ChangedRules):
-                await self._update_rules(found)
+                await self._update_rules(found, entry.hlc)
         self._entries = entries
         self._batch = Batch(self._sender, changes, may_be_delivered=self._has_taken_over)
 
-    async def _update_rules(self, changed: ChangedRules) -> None:
+    async def _update_rules(self, changed: ChangedRules, hlc: int) -> None:
         """Updates the set of buckets that have rules."""
         with self._context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, changed.bucket)
@@ -278,6 +279,11 @@ class Follower:
             self._rule_starts.pop(changed.bucket_id, None)
         if bucket is not None and rules_of(bucket) is not None:
             await self._compare_passed_versions(bucket)
+            if import_end_hlc(bucket) == hlc:
+                # An import logs versions in any order, whereas a comparison sends the oldest first.
+                pending = PendingComparison(bucket.name, until_hlc=hlc, refreshes=True)
+                note = new_comparison(bucket.bucket_id, pending, new_commit_id(self._context))
+                await self._commit_progress(None, [note])
             self._replicated_buckets.add(bucket.bucket_id)
             if changed.bucket_id in (None, bucket.bucket_id):
                 return
@@ -320,7 +326,9 @@ class Follower:
                     until_hlc=applied.hlc,
                     refreshes=refreshes,
                     since_hlc=since_hlc,
-                    sent_until_hlc=since_hlc if refreshes else 0,
+                    sent_until_hlc=(
+                        since_hlc if refreshes and import_end_hlc(bucket) <= since_hlc else 0
+                    ),
                 ),
                 new_commit_id(self._context),
             )

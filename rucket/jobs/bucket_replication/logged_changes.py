@@ -16,6 +16,7 @@ from rucket.ports.index import Table
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
+    ChangeImport,
     ChangeObject,
     CompleteMultipartUpload,
     DeleteBucket,
@@ -61,10 +62,10 @@ class LoggedChange(NamedTuple):
 
 
 class ChangedRules(NamedTuple):
-    """A bucket whose replication rules may have been added or removed.
+    """A bucket whose replication rules may have been added or removed, or whose import changed.
 
     Attributes:
-        bucket_id: The bucket ID, or None if the change came from another region.
+        bucket_id: The bucket ID, or None if the change came from another region or an import.
     """
 
     bucket: str
@@ -120,6 +121,8 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote
             return ChangedRules(command.bucket_name, command.bucket_id)
         case DeleteBucket():
             return ChangedRules(command.name, command.bucket_id)
+        case ChangeImport():
+            return ChangedRules(command.bucket_name, None)
         case MergeBucket():
             return ChangedRules(command.state.name, None)
         case MergeVersion():

@@ -8,8 +8,8 @@ import msgspec
 
 from rucket.model.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
 from rucket.model.names import BlobId
-from rucket.model.version_ids import parse_version_id
 from rucket.service.admin.cluster_administration import cluster_of
+from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
 
@@ -48,7 +48,7 @@ async def locate_object(
         InvalidArgument: `version_id` is malformed.
     """
     _, repair_backlog = cluster_of(context)
-    wanted = None if version_id is None else parse_version_id(version_id)
+    wanted = await look_up_version(context, bucket_name, key, version_id)
     with context.index.snapshot() as snapshot:
         bucket = find_bucket(snapshot, bucket_name)
         if bucket is None:

@@ -66,7 +66,7 @@ _HOUSEKEEPING: Final = (
 
 _SAFE_FIELDS: Final = frozenset(
     "name bucket_name owner_id configuration versioning user_name access_key_id is_paused version "
-    "user_id address may_vote state is_out maintenance_until_ms".split()
+    "user_id address may_vote state is_out maintenance_until_ms action source".split()
 )
 """The command fields to copy into an audit record. Other fields may contain secrets."""
 

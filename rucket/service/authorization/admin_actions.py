@@ -25,6 +25,7 @@ GRANT_ADMIN_ACTIONS: Final = "admin:GrantAdminActions"
 IMPERSONATE_USER: Final = "admin:ImpersonateUser"
 """The action that permits creating and changing service keys in other accounts."""
 
+IMPORT_OBJECTS: Final = "admin:ImportObjects"
 PAUSE_AUDIT_LOG: Final = "admin:PauseAuditLog"
 ADMIN_RESOURCE: Final = "arn:aws:s3:::*"
 """The resource ARN of every admin action.

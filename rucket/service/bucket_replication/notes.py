@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
-from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.imported_ids import split_internal_id
 from rucket.model.records import Record, VersionName
 from rucket.state.commands import StreamNote
 from rucket.state.rows import Codec, decode_ordered, ordered
@@ -126,8 +126,8 @@ def decode_failure_key(note_key: bytes) -> FailureKey:
     key, end = decode_ordered(note_key, _BUCKET_END)
     (hlc,) = _NUMBER.unpack_from(note_key, end)
     end += _NUMBER.size
-    version = VersionName(hlc, note_key[end : end + ID_SIZE_BYTES])
-    return FailureKey(bucket_id, key, version, note_key[end + ID_SIZE_BYTES :].decode())
+    version_id, destination = split_internal_id(note_key[end:])
+    return FailureKey(bucket_id, key, VersionName(hlc, version_id), destination)
 
 
 def failures_of(

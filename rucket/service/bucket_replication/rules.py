@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.configurations import decode_configuration
+from rucket.model.imported_ids import is_imported
+from rucket.model.imports import import_end_hlc
 from rucket.model.records import REPLICA
 from rucket.model.replication import REPLICATION, DestinationBucket, RuleSpan, StoredReplication
 
@@ -31,7 +33,8 @@ class BucketRules:
     rules.
     """
 
-    def __init__(self, stored: StoredReplication) -> None:
+    def __init__(self, stored: StoredReplication, imported_hlc: int = 0) -> None:
+        self._imported_hlc = imported_hlc
         enabled = [span for span in stored.span if span.rule.status == "Enabled"]
         self.targets = frozenset(span.rule.destination.parsed_bucket.target for span in enabled)
         self.takes_existing = any(span.rule.replicates_existing for span in enabled)
@@ -48,13 +51,18 @@ class BucketRules:
             each for each in self._enabled if each.rule.destination.parsed_bucket.target == target
         ]
 
+    def created_hlc(self, metadata: ObjectMetadata) -> int:
+        """Returns a version's timestamp, or for an imported version the end of the import."""
+        return self._imported_hlc if is_imported(metadata.version_id) else metadata.hlc
+
     def for_version(
         self, key: str, metadata: ObjectMetadata
     ) -> Mapping[DestinationBucket, ReplicationRule]:
         """Returns the winning rule for each destination of a version."""
         if is_replica(metadata):
             return NO_DESTINATIONS
-        matching = [span for span in self._matching_prefix(key) if _matches(span, metadata)]
+        hlc = self.created_hlc(metadata)
+        matching = [span for span in self._matching_prefix(key) if _matches(span, metadata, hlc)]
         matching.sort(key=_rank)  # The last rule for a destination wins.
         found = {span.rule.destination.parsed_bucket: span.rule for span in matching}
         if metadata.is_delete_marker:
@@ -86,12 +94,12 @@ class BucketRules:
 def rules_of(bucket: BucketInfo) -> BucketRules | None:
     """Returns the replication rules of a bucket, or None if it has none."""
     stored = bucket.configurations.get(REPLICATION)
-    return None if stored is None else _read(stored)
+    return None if stored is None else _read(stored, import_end_hlc(bucket))
 
 
 @lru_cache(maxsize=256)
-def _read(stored: bytes) -> BucketRules:
-    return BucketRules(decode_configuration(StoredReplication, stored))
+def _read(stored: bytes, imported_hlc: int) -> BucketRules:
+    return BucketRules(decode_configuration(StoredReplication, stored), imported_hlc)
 
 
 def is_replica(metadata: ObjectMetadata) -> bool:
@@ -109,10 +117,10 @@ def _rank(span: RuleSpan) -> tuple[bool, int]:
     return span.until_hlc is None, span.rule.priority or 0
 
 
-def _matches(span: RuleSpan, metadata: ObjectMetadata) -> bool:
+def _matches(span: RuleSpan, metadata: ObjectMetadata, hlc: int) -> bool:
     """Returns whether a rule applies to a version whose key already matches the rule's prefix."""
     rule = span.rule
-    is_in_time = metadata.hlc > span.since_hlc or rule.replicates_existing
-    if not is_in_time or (span.until_hlc is not None and metadata.hlc > span.until_hlc):
+    is_in_time = hlc > span.since_hlc or rule.replicates_existing
+    if not is_in_time or (span.until_hlc is not None and hlc > span.until_hlc):
         return False
     return all(metadata.tags.get(tag.key) == tag.value for tag in rule.required_tags)

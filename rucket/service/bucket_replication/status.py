@@ -58,8 +58,9 @@ def replication_status(
     rules = rules_of(bucket)
     if rules is None or metadata.home_region not in ("", region):
         return None
+    place, created_hlc = (snapshot, bucket, key, metadata), rules.created_hlc(metadata)
     found = {
-        _status_at(snapshot, bucket, key, metadata, destination, _selected_hlc(rule, metadata))
+        _status_at(*place, destination, max(created_hlc, _selected_hlc(rule, metadata)))
         for destination, rule in rules.for_version(key, metadata).items()
     }
     return next((status for status in WORST_FIRST if status in found), None)
@@ -105,8 +106,8 @@ def awaits_replication_elsewhere(
     rules = rules_of(bucket)
     if rules is None or replicated is None:
         return False
-    destinations = rules.for_version(key, metadata)
-    return any(replicated.get(destination.target, 0) < metadata.hlc for destination in destinations)
+    destinations, hlc = rules.for_version(key, metadata), rules.created_hlc(metadata)
+    return any(replicated.get(destination.target, 0) < hlc for destination in destinations)
 
 
 def awaits_tag_replication(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.model.imported_ids import written_hlc
 from rucket.model.records import REPLICA
 from rucket.model.replication import REPLICATION
 from rucket.service.bucket_replication.status import COMPLETED, PENDING, awaits_tag_replication
@@ -49,7 +50,7 @@ def arrival_status(
         reports = [replicated_to_targets(snapshot, region) for region in settings.other_regions]
         if awaits_tag_replication(snapshot, bucket, key, metadata, reports):
             return PENDING
-    if awaits_comparison(snapshot, settings.other_regions, metadata.hlc):
+    if awaits_comparison(snapshot, settings.other_regions, written_hlc(metadata)):
         return PENDING
     has_arrived = all(
         has_passed(snapshot, STREAM_PREFIX + region, bucket, key, metadata)
@@ -69,5 +70,5 @@ def has_passed(
         return False
     full_sync = stream_note(snapshot, stream, FULL_SYNC_KEY)
     return full_sync is None or FullSync.decode(full_sync).has_passed(
-        bucket.name, key, metadata.hlc
+        bucket.name, key, written_hlc(metadata)
     )

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument, NoSuchVersion
-from rucket.model.hlc import physical_ms_of
+from rucket.model.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
 from rucket.service.commits import committed, new_commit_id
@@ -103,7 +103,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
                 key,
                 version.hlc.to_bytes(8).hex() + version.version_id.hex(),
                 metadata.home_region,
-                physical_ms_of(metadata.hlc),
+                modified_ms(metadata),
                 metadata.size_bytes,
                 metadata.etag,
                 conflict.is_hidden,
@@ -127,7 +127,7 @@ async def restore_conflict(
         packed = bytes.fromhex(conflict_id)
     except ValueError:
         packed = b""
-    if len(packed) != _ID_SIZE_BYTES:
+    if len(packed) < _ID_SIZE_BYTES:
         raise InvalidArgument("The conflict ID is not valid. Use an ID from the list of conflicts.")
     name = VersionName(int.from_bytes(packed[:8]), packed[8:])
     with context.index.snapshot() as snapshot:

@@ -74,7 +74,7 @@ class GlobalWrites:
                 replicated later.
         """
         name = getattr(command, "bucket_name", "")
-        if not name or isinstance(command, MergeVersion):
+        if not name or (isinstance(command, MergeVersion) and command.imported is None):
             return
         bucket = self._index.read(lambda snapshot: find_bucket(snapshot, name))
         if bucket is None:

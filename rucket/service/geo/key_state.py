@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.imported_ids import foreign_id_of
+from rucket.model.imports import IMPORT
 from rucket.model.key_messages import ObjectRef
 from rucket.model.records import NULL_VERSION
+from rucket.model.version_ids import format_version_id
 from rucket.ports.index import Table
 from rucket.service.geo.arrival import has_passed
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.object_versions import find_version, name_of
-from rucket.state.rows import prefix_end
+from rucket.state.rows import find_bucket, prefix_end
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_position
 from rucket.state.tombstones import decode_history_key, find_tombstone, history_key
+from rucket.state.version_aliases import resolve_version_id
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,6 +28,7 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 _TOMBSTONES_PER_KEY_MAX: Final = 4
+_IMPORTED_TOMBSTONES_MAX: Final = 1000
 
 
 def tombstones_of(
@@ -38,9 +43,27 @@ def tombstones_of(
         rows = snapshot.scan(Table.TOMBSTONES, start, prefix_end(start), _TOMBSTONES_PER_KEY_MAX)
         names = [decode_history_key(row_key)[2] for row_key, _ in rows]
     else:
-        names = [NULL_VERSION, ref.version]
+        names = [NULL_VERSION, ref.version, *_deleted_imports(snapshot, bucket_name, ref)]
     found = {name: find_tombstone(snapshot, bucket_name, ref.key, name) for name in names}
     return {name: tombstone for name, tombstone in found.items() if tombstone is not None}
+
+
+def _possible_alias(bucket: BucketInfo | None, ref: ObjectRef) -> str:
+    """Returns the client's version ID, which a region cannot resolve without the version."""
+    name = ref.version or NULL_VERSION
+    if bucket is None or IMPORT not in bucket.configurations or name == NULL_VERSION:
+        return ""
+    return format_version_id(name.hlc, name.version_id, is_null_version=False)
+
+
+def _deleted_imports(snapshot: Snapshot, bucket_name: str, ref: ObjectRef) -> list[VersionName]:
+    """Returns the deleted imported versions that had the requested ID."""
+    if not (alias := _possible_alias(find_bucket(snapshot, bucket_name), ref)):
+        return []
+    start = history_key(bucket_name, ref.key)
+    rows = snapshot.scan(Table.TOMBSTONES, start, prefix_end(start), _IMPORTED_TOMBSTONES_MAX)
+    names = (decode_history_key(row_key)[2] for row_key, _ in rows)
+    return [each for each in names if foreign_id_of(each.version_id) == alias]
 
 
 def removals_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
@@ -52,7 +75,9 @@ def removals_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[
 def state_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
     """Return an object and its tombstones as a list of changes to send to another region."""
     changes = removals_of(snapshot, bucket, ref)
-    found = find_version(snapshot, bucket.bucket_id, ref.key, ref.version)
+    alias = _possible_alias(bucket, ref)
+    name = resolve_version_id(snapshot, bucket, ref.key, alias) if alias else ref.version
+    found = find_version(snapshot, bucket.bucket_id, ref.key, name)
     if found is not None:
         changes.append(VersionChange(bucket.bucket_id, bucket.name, ref.key, name_of(found[0])))
     return changes

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
-from rucket.model.encryption import hides_content, streams_of
+from rucket.model.encryption import has_md5_etag, hides_content, streams_of
 from rucket.model.errors import ConditionalRequestConflict, MissingBlobError
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
@@ -209,15 +209,15 @@ async def _copy_content(
             encryption = reader.encryption.for_copy(source.encryption, context.random)
         md5 = hashlib.md5(usedforsecurity=False)
         is_hidden = hides_content(encryption)
-        is_md5_known = not source.parts and not hides_content(source.encryption)
+        is_md5_known = has_md5_etag(source)
         if not is_md5_known and not is_hidden:
             hashers.append(md5)
         if hashers and not await reader.scan(source, content, full_span, hashers):
             return None
         if is_hidden or not is_md5_known:
             etag = entity_tag(md5.digest(), encryption, context.random)
-        if source.parts:
-            streams = streams_of(source) if source.parts[0].stream_id else ()
+        if source.parts and source.parts[0].stream_id:
+            streams = streams_of(source)
     else:
         encryption, sealer = reader.encryption.new_object(context.random)
         payload = await reader.payload(source, content, full_span, hashers)
@@ -339,7 +339,7 @@ async def _copy_part_content(
 
 def _part_from_source(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:
     """Reuses the source's ETag and checksum if the part is an entire single-part object."""
-    is_whole = span == ByteSpan(0, source.size_bytes) and not source.parts
+    is_whole = span == ByteSpan(0, source.size_bytes) and has_md5_etag(source)
     checksum = source.checksum
     if is_whole and checksum is not None and checksum.algorithm == algorithm:
         return Part(0, source.size_bytes, source.etag, checksum)

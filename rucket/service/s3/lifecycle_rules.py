@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.configurations import LIFECYCLE, StoredLifecycle, decode_configuration
 from rucket.model.dates import parse_iso8601
-from rucket.model.hlc import physical_ms_of
+from rucket.model.imported_ids import modified_ms
 from rucket.model.storage_classes import ARCHIVE_CLASSES
 from rucket.validation.lifecycle import filters_by_key_only
 
@@ -116,7 +116,7 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
         if rule.expiration is None:
             continue
         if rule.expiration.days is not None:
-            due_at_ms = due_ms(physical_ms_of(metadata.hlc), rule.expiration.days)
+            due_at_ms = due_ms(modified_ms(metadata), rule.expiration.days)
             found.append((due_at_ms, rule.id or ""))
         elif rule.expiration.date is not None:
             found.append((parse_iso8601(rule.expiration.date) or 0, rule.id or ""))

@@ -26,9 +26,11 @@ from rucket.model.errors import (
     AccessControlListNotSupported,
     AccessDenied,
     InvalidBucketAclWithObjectOwnership,
+    InvalidBucketState,
     InvalidRequest,
 )
 from rucket.model.feature_versions import RELEASED_HOLDS_VERSION
+from rucket.model.imports import IMPORT, is_importing
 from rucket.model.records import REPLICA, ObjectMetadata, ReplicationStatus, Retention
 from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.policy.access_control_list import (
@@ -43,6 +45,7 @@ from rucket.service.authorization.decision import (
     object_ownership,
 )
 from rucket.state.cluster_version import cluster_version
+from rucket.state.import_access import IMPORT_RUNNING
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
@@ -119,12 +122,15 @@ def new_metadata(
 
     Raises:
         AccessControlListNotSupported, AccessDenied: The bucket does not allow the ACL.
+        InvalidBucketState: An import is running, so `apply` would reject the object.
         InvalidRequest: The request sets a retention period or legal hold, but Object Lock is not
             enabled on the bucket.
     """
     owner_id, acl = requester.canonical_id, None
     retention, legal_hold = description.retention, description.legal_hold
     if bucket.configurations:
+        if IMPORT in bucket.configurations and is_importing(bucket):
+            raise InvalidBucketState(IMPORT_RUNNING.message)
         if description.acl or requester.canonical_id != bucket.owner_id:
             owner_id = _owner_id(bucket, requester, description.acl)
         retention = _retention(context, bucket, retention)

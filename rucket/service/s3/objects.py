@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model import imported_ids
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.errors import (
     ConditionalRequestConflict,
@@ -119,9 +120,7 @@ Raises S3Error to reject the request.
 """
 
 
-def modified_ms(metadata: ObjectMetadata) -> int:
-    """Returns the creation time of a version in milliseconds since the Unix epoch."""
-    return physical_ms_of(metadata.hlc)
+modified_ms = imported_ids.modified_ms
 
 
 async def put_object(

@@ -16,7 +16,7 @@ from rucket.model.errors import (
     NoSuchKey,
     NoSuchVersion,
 )
-from rucket.model.hlc import physical_ms_of
+from rucket.model.imported_ids import modified_ms
 from rucket.model.version_ids import format_version_id, version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.commits import committed, new_commit_id
@@ -110,7 +110,7 @@ def _require_accessible(
 def _delete_marker_error(marker: ObjectMetadata) -> MethodNotAllowed:
     refused = MethodNotAllowed(ResourceType="DeleteMarker")
     refused.delete_marker_id = version_id_of(marker)
-    refused.delete_marker_ms = physical_ms_of(marker.hlc)
+    refused.delete_marker_ms = modified_ms(marker)
     return refused
 
 

@@ -10,6 +10,7 @@ import enum
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from rucket.model.imported_ids import IMPORTED, is_imported
 from rucket.model.notifications import FORM_UPLOAD
 from rucket.model.records import NULL_VERSION
 from rucket.model.version_ids import format_version_id, version_id_of
@@ -154,6 +155,10 @@ def _event_of(command: Command, entry: LogEntry) -> Event | None:
                 command.owner_id,
                 renamed_from=command.source_key,
             )
+        case MergeVersion() if is_imported(command.metadata.version_id):
+            return None
+        case MergeRemoval() if IMPORTED in command.tombstone.seen:
+            return None
         case MergeVersion():
             return _version_merged(common_fields, command)
         case MergeRemoval():

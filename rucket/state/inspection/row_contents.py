@@ -35,6 +35,7 @@ from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
 from rucket.state.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
 from rucket.state.master_keys import DECLARED_KEYS, MASTER_KEYS
+from rucket.state.object_versions import find_version
 from rucket.state.outcomes import (
     NOOP_COUNT_MIN,
     OUTCOME_COUNT_MIN,
@@ -46,6 +47,7 @@ from rucket.state.outcomes import (
 from rucket.state.quota_counters import quota_problems
 from rucket.state.tombstones import decode_history_key
 from rucket.state.users.user_view import user_row_problems
+from rucket.state.version_aliases import alias_row_key, decode_alias_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -170,6 +172,12 @@ def _null_version(key: bytes, value: bytes) -> DecodedRow:
     return DecodedRow(parts, rows.name_of_null_version(value))
 
 
+def _alias(key: bytes, _value: bytes) -> DecodedRow:
+    object_key, alias, name = decode_alias_key(key)
+    parts: Fields = {"bucket_id": _u64(key[: _U64.size]), "key": object_key, "alias": alias}
+    return DecodedRow(parts, name)
+
+
 def _upload(key: bytes, value: bytes) -> DecodedRow:
     object_key, upload_id = rows.key_of_upload_row(key)
     parts: Fields = {
@@ -264,6 +272,7 @@ _DECODERS: dict[Table, Callable[[bytes, bytes], DecodedRow]] = {
     Table.OBJECTS: _object,
     Table.OBJECT_VERSIONS: _version,
     Table.NULL_VERSIONS: _null_version,
+    Table.VERSION_ALIASES: _alias,
     Table.UPLOADS: _upload,
     Table.PARTS: _part,
     Table.COMPLETED_UPLOADS: lambda key, value: DecodedRow(
@@ -367,6 +376,9 @@ def _content_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     problems = _reference_problems(snapshot, row)
     if isinstance(metadata, ObjectMetadata):
         problems += _statistics_problems(snapshot, row)
+        alias = alias_row_key(int(row.key["bucket_id"]), str(row.key["key"]), metadata)
+        if alias is not None and snapshot.get(Table.VERSION_ALIASES, alias) is None:
+            problems.append("this version was imported, but a lookup by its ID does not find it")
     assert row.content is not None
     inline_size_bytes = len(row.content.inline or b"")
     size_bytes = inline_size_bytes + sum(extent.size_bytes for extent in extents_of(row))
@@ -404,6 +416,12 @@ def _null_version_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     row_key = rows.version_row_key(int(row.key["bucket_id"]), str(row.key["key"]), name)
     exists = snapshot.get(Table.OBJECT_VERSIONS, row_key) is not None
     return [] if exists else ["the row refers to a version that does not exist"]
+
+
+def _alias_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
+    assert isinstance(row.value, VersionName)
+    found = find_version(snapshot, int(row.key["bucket_id"]), str(row.key["key"]), row.value)
+    return ["the row refers to a version that does not exist"] if found is None else []
 
 
 def _content_size_bytes(metadata: ObjectMetadata | Part) -> int | None:
@@ -496,6 +514,7 @@ _CONSISTENCY_CHECKS: dict[Table, Callable[[Snapshot, DecodedRow], list[str]]] = 
     Table.OBJECTS: _content_problems,
     Table.OBJECT_VERSIONS: _version_problems,
     Table.NULL_VERSIONS: _null_version_problems,
+    Table.VERSION_ALIASES: _alias_problems,
     Table.UPLOADS: _upload_problems,
     Table.PARTS: _content_problems,
     Table.BLOB_REFERENCES: _blob_problems,

@@ -25,6 +25,7 @@ from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
 from rucket.state.entities import supports_entities
+from rucket.state.import_access import sync_import_flag
 from rucket.state.last_access_settings import (
     ACCESS_DOCUMENTS,
     LAST_ACCESS_SETTING,
@@ -175,6 +176,7 @@ def merge_bucket(
     merged = bucket_state(transaction, state.name)
     if merged is not None and merged.bucket is not None:
         sync_quota_counters(merged.bucket, transaction)
+        sync_import_flag(merged.bucket, transaction)
         documents = corrected_documents(merged)
         if documents != merged.bucket.configurations:
             documents = dict(sorted(documents.items()))
@@ -338,6 +340,7 @@ def _resolve_name_conflict(
     bucket = msgspec.structs.replace(theirs, bucket_id=allocate_bucket_id(transaction))
     _write(state, bucket, transaction)
     put_statistics(transaction, bucket.bucket_id, BucketStatistics(versioning=bucket.versioning))
+    sync_import_flag(bucket, transaction)
     return Committed(hlc)
 
 

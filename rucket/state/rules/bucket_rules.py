@@ -8,9 +8,11 @@ import msgspec
 
 from rucket.model.configurations import ACL, OBJECT_LOCK, OWNERSHIP
 from rucket.model.errors import BucketAlreadyExists, BucketNotEmpty, InvalidBucketState
+from rucket.model.imports import IMPORT
 from rucket.model.quotas import QUOTA
 from rucket.model.records import BucketInfo, BucketStatistics
 from rucket.ports.index import Table
+from rucket.state.import_access import sync_import_flag
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.outcomes import Committed, Outcome, Rejected
 from rucket.state.quota_counters import sync_quota_counters
@@ -115,6 +117,8 @@ def put_configuration(
     transaction.put(Table.BUCKETS, command.bucket_name.encode(), BUCKET.encode(configured))
     if command.configuration == QUOTA:
         sync_quota_counters(configured, transaction)
+    elif command.configuration == IMPORT:
+        sync_import_flag(configured, transaction)
     register = RegisterKind.DOCUMENT, command.bucket_name, command.configuration
     record_change(transaction, command.region, hlc, register)
     return Committed(hlc)

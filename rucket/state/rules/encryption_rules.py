@@ -63,7 +63,7 @@ def key_refusal(command: Command, snapshot: Snapshot) -> Rejected | None:
     key_id = master_key_of(encryption_record_of(command))
     if key_id is None or accepts_key(snapshot, key_id):
         return None
-    if isinstance(command, MergeVersion):
+    if isinstance(command, MergeVersion) and command.imported is None:
         location = command.bucket_id, command.bucket_name, command.key
         if merge_need_of(snapshot, location, command.metadata) is not MergeNeed.ALL:
             return None  # The command's encryption record will not be stored.

@@ -15,6 +15,7 @@ from rucket.model.hlc import HlcTimestamp
 from rucket.model.records import BucketStatistics, CompletedUpload, Content, Part
 from rucket.ports.index import Table
 from rucket.state.expirations import STALE_DECISION, rules_hold
+from rucket.state.import_access import IMPORT_RUNNING, IMPORT_UPLOAD, NO_IMPORT
 from rucket.state.object_versions import put_newest
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quota_counters import part_sizes, with_upload_bytes
@@ -64,6 +65,8 @@ def create_upload(command: CreateMultipartUpload, hlc: int, transaction: Transac
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:
         return no_such_bucket()
+    if statistics.is_importing != (command.upload.template.version_id == IMPORT_UPLOAD):
+        return IMPORT_RUNNING if statistics.is_importing else NO_IMPORT
     # A template with parts stands in for a finished upload that another region has already
     # admitted (`rucket.service.geo.home_decisions`).
     refusal = None if command.upload.template.parts else quota_refusal(statistics, Usage(0, 1))
@@ -116,6 +119,8 @@ def complete_upload(
         return no_such_bucket()
     if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
         return _repeated_completion_outcome(command, transaction)
+    if statistics.is_importing:
+        return IMPORT_RUNNING
     if command.versioning != statistics.versioning:
         return Conflicted()
     parts = _parts(transaction, command.upload_id, len(command.parts))

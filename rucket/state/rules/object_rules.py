@@ -20,7 +20,8 @@ from rucket.model.errors import (
     PreconditionFailed,
 )
 from rucket.model.feature_versions import RELEASED_HOLDS_VERSION, TAG_TIMES_VERSION
-from rucket.model.hlc import HlcTimestamp, physical_ms_of
+from rucket.model.hlc import physical_ms_of
+from rucket.model.imported_ids import modified_ms
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
@@ -34,6 +35,7 @@ from rucket.state.causality import (
 )
 from rucket.state.cluster_version import cluster_version
 from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
+from rucket.state.import_access import IMPORT_RUNNING
 from rucket.state.object_lock import lock_clock_ms, removal_refusal, retention_refusal
 from rucket.state.object_versions import (
     VERSIONING_ENABLED,
@@ -103,6 +105,8 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:
         return no_such_bucket()
+    if statistics.is_importing:
+        return IMPORT_RUNNING
     if command.versioning != statistics.versioning:
         return Conflicted()
     current = find_object_with_content(transaction, command.bucket_id, command.key)
@@ -174,6 +178,8 @@ def delete_object(
     if command.versioning != statistics.versioning:
         return Conflicted()
     is_expiration = command.expiration is not None
+    if statistics.is_importing:
+        return STALE_DECISION if is_expiration else IMPORT_RUNNING
     if is_expiration and not expiration_holds(transaction, command, hlc):
         return STALE_DECISION
     bucket_id, key = command.bucket_id, command.key
@@ -278,6 +284,14 @@ def _add_delete_marker(
 
 def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> Outcome:
     """Changes the tags, ACL, retention, legal hold or archive restore state of a version."""
+    statistics = find_statistics(transaction, command.bucket_id)
+    if statistics is not None and statistics.is_importing:
+        return IMPORT_RUNNING
+    return change_attributes(command, hlc, transaction)
+
+
+def change_attributes(command: ChangeObject, hlc: int, transaction: Transaction) -> Outcome:
+    """Like `change_object`, but also allowed during an import."""
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None:
         if find_statistics(transaction, command.bucket_id) is None:
@@ -373,6 +387,8 @@ def rename_object(
     statistics = find_statistics(transaction, bucket_id)
     if statistics is None:
         return no_such_bucket()
+    if statistics.is_importing:
+        return IMPORT_RUNNING
     source = find_object_with_content(transaction, bucket_id, command.source_key)
     replaced = find_object_with_content(transaction, bucket_id, command.key)
     if (
@@ -406,7 +422,7 @@ def rename_object(
 def _delete_refusal(condition: DeleteCondition, current: ObjectMetadata) -> Rejected | None:
     if condition.if_match is not None and not _matches(condition.if_match, current):
         return Rejected(PreconditionFailed.code, details={"Condition": "If-Match"})
-    modified_s = HlcTimestamp(current.hlc).physical_ms // 1000
+    modified_s = modified_ms(current) // 1000
     checks = (
         ("x-amz-if-match-size", condition.if_match_size_bytes, (current.size_bytes,)),
         (

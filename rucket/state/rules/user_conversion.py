@@ -10,11 +10,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.feature_versions import QUOTAS_VERSION
+from rucket.model.feature_versions import IMPORTS_VERSION, QUOTAS_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
 from rucket.state.entities import supports_entities
 from rucket.state.iam.indexing import supports_iam_records
+from rucket.state.import_access import sync_all_import_flags
 from rucket.state.outcomes import Committed
 from rucket.state.quota_counters import sync_all_quota_counters
 from rucket.state.rows import USER
@@ -41,6 +42,8 @@ def raise_version_and_convert(
     outcome = raise_cluster_version(command, hlc, transaction)
     if old_version < QUOTAS_VERSION <= command.version:
         sync_all_quota_counters(transaction)
+    if old_version < IMPORTS_VERSION <= command.version:
+        sync_all_import_flags(transaction)
     if (supports_entities(transaction), supports_iam_records(transaction)) != before:
         _convert_from(b"", transaction)
     return outcome

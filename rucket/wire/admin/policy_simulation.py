@@ -12,7 +12,6 @@ import msgspec
 
 from rucket.model.configurations import POLICY
 from rucket.model.errors import InvalidArgument, NoSuchUser
-from rucket.model.version_ids import parse_version_id
 from rucket.policy.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 from rucket.policy.bucket_policy import check_policy
 from rucket.policy.requester import ANONYMOUS
@@ -22,6 +21,7 @@ from rucket.service.identity.users import account_id_of, find_requester
 from rucket.service.s3.buckets import existing_bucket
 from rucket.state.object_versions import find_version
 from rucket.state.rows import find_object
+from rucket.state.version_aliases import resolve_version_id
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.http.timestamps import format_basic
 from rucket.wire.s3.protocol.body import NO_BODY
@@ -144,7 +144,7 @@ def _find_object(
 ) -> ObjectMetadata | None:
     if not simulation.version_id:
         return find_object(snapshot, bucket.bucket_id, simulation.key)
-    version = parse_version_id(simulation.version_id)
+    version = resolve_version_id(snapshot, bucket, simulation.key, simulation.version_id)
     found = find_version(snapshot, bucket.bucket_id, simulation.key, version)
     return None if found is None else found[0]
 

@@ -19,7 +19,7 @@ from urllib.parse import unquote_plus, urlencode
 
 from rucket.model.configurations import Tag, Tagging, TagSet
 from rucket.model.dates import parse_iso8601
-from rucket.model.encryption import SSE_S3, decode_encryption_record
+from rucket.model.encryption import SSE_S3, decode_encryption_record, has_md5_etag
 from rucket.model.errors import (
     AccessDenied,
     CorruptionError,
@@ -27,6 +27,7 @@ from rucket.model.errors import (
     InvalidRequest,
     S3Error,
 )
+from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import PartSummary, Retention
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.bucket_replication.targets import (
@@ -190,7 +191,10 @@ class RemoteTarget:
             "HEAD", destination.bucket, sources[0].key, headers=_REPLICA_HEADERS
         )
         newest = response.headers.get(ORIGINAL_VERSION_HEADER)
-        return next((each for each in sources if each.metadata.version_id.hex() == newest), None)
+        return next(
+            (each for each in sources if each.metadata.version_id[:ID_SIZE_BYTES].hex() == newest),
+            None,
+        )
 
     async def list_versions(
         self, destination: DestinationBucket, key: str
@@ -254,7 +258,9 @@ class RemoteTarget:
     ) -> None:
         metadata = source.metadata
         headers = {**headers, **_checksum_header(metadata.checksum)}
-        if len(metadata.etag) == _MD5_LENGTH:
+        if not has_md5_etag(metadata):
+            headers["content-md5"] = await self._md5_of(source, ByteSpan(0, metadata.size_bytes))
+        elif len(metadata.etag) == _MD5_LENGTH:
             digest = binascii.b2a_base64(bytes.fromhex(metadata.etag), newline=False)
             headers["content-md5"] = digest.decode()
         body = self._read_span(source, ByteSpan(0, metadata.size_bytes))
@@ -441,7 +447,7 @@ def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) ->
     headers = {
         **metadata.content_headers,
         **_REPLICA_HEADERS,
-        ORIGINAL_VERSION_HEADER: metadata.version_id.hex(),
+        ORIGINAL_VERSION_HEADER: metadata.version_id[:ID_SIZE_BYTES].hex(),
     }
     headers |= {
         f"{PREFIX}{name}": encode_text(value) for name, value in metadata.user_metadata.items()

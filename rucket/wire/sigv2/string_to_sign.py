@@ -51,6 +51,7 @@ URL_SIGNED_PARAMETERS = SIGNED_PARAMETERS | _words(
     Action abac annotation annotationName append attributes encryption events intelligent-tiering
     legal-hold max-directory-buckets metadataAnnotationTable metadataConfiguration
     metadataInventoryTable metadataJournalTable metadataTable ownershipControls policyStatus
+    x-rucket-import x-rucket-import-changes x-rucket-import-upload x-rucket-import-versions
     publicAccessBlock renameObject retention session
     notification-targets x-rucket-empty x-rucket-metadata x-rucket-revert x-rucket-share
     x-rucket-usage

@@ -11,12 +11,14 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from rucket.model import imported_ids
 from rucket.model.errors import S3Error
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
+from rucket.model.imported_ids import IMPORTED_ID_BYTES_MIN, listed_modified_ms
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.version_ids import version_id_of
 from rucket.wire.http.percent_encoding import is_unreserved, uri_encode, uri_encode_keys
-from rucket.wire.http.timestamps import format_iso8601, format_iso8601_second
+from rucket.wire.http.timestamps import format_exact_iso8601, format_iso8601, format_iso8601_second
 from rucket.wire.xml.escaping import escape, escape_lossy, prefix_element
 
 if TYPE_CHECKING:
@@ -324,6 +326,13 @@ def _element_if_nonempty(name: str, value: str, encode: Encode = escape) -> str:
     return f"<{name}>{encode(value)}</{name}>" if value else ""
 
 
+def _last_modified(metadata: ObjectMetadata) -> str:
+    """Formats a version's date. An imported version keeps the milliseconds of its source."""
+    if imported_ids.is_imported(metadata.version_id):
+        return format_exact_iso8601(imported_ids.modified_ms(metadata))
+    return format_iso8601_second(metadata.hlc // _HLC_SECOND)
+
+
 def _encoding_type(url_encoded: bool) -> str:  # noqa: FBT001
     return "<EncodingType>url</EncodingType>" if url_encoded else ""
 
@@ -344,7 +353,7 @@ def _contents(
     owner_elements = {owner_id: _owner("Owner", owner_id, owners) for owner_id in owners}
     contents = [
         f"<Contents><Key>{key}</Key>"
-        f"<LastModified>{format_iso8601_second(entry.hlc // _HLC_SECOND)}</LastModified>"
+        f"<LastModified>{date}</LastModified>"
         f"<ETag>&quot;{entry.etag}&quot;</ETag>"
         f"{_algorithm_and_type(each.algorithm, each.type) if (each := entry.checksum) else ''}"
         f"<Size>{entry.size_bytes}</Size>{owner_elements.get(entry.owner_id, '')}"
@@ -352,6 +361,11 @@ def _contents(
         for key, (_, entry) in zip(
             _encoded_keys([key for key, _ in entries], encode), entries, strict=True
         )
+        for date in [
+            format_exact_iso8601(listed_modified_ms(entry))
+            if len(entry.version_id) > IMPORTED_ID_BYTES_MIN
+            else format_iso8601_second(entry.hlc // _HLC_SECOND)
+        ]
     ]
     for index, (key, _) in enumerate(entries) if restores else ():
         end = f"{restores.get(key, '')}</Contents>"
@@ -410,7 +424,7 @@ def _version(
     head = (
         f"<Key>{encode(entry.key)}</Key><VersionId>{version_id_of(metadata)}</VersionId>"
         f"{boolean_element('IsLatest', entry.is_latest)}"
-        f"<LastModified>{format_iso8601(physical_ms_of(metadata.hlc))}</LastModified>"
+        f"<LastModified>{_last_modified(metadata)}</LastModified>"
     )
     if metadata.is_delete_marker:
         return f"<DeleteMarker>{head}{owner}</DeleteMarker>"

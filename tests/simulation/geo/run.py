@@ -31,6 +31,7 @@ from tests.simulation.geo.agreement import (
     difference,
     shown,
 )
+from tests.simulation.geo.importer import Importer
 from tests.simulation.geo.region_world import RegionWorld, all_settled, serve_both
 from tests.simulation.geo.revocations import check_revocations, identities
 from tests.simulation.geo.ways import Ways
@@ -100,6 +101,7 @@ class _Plan:
     inline_size_bytes_max: int
     packed_size_bytes_max: int
     crash_pause_s_max: float
+    imports: bool
 
     @classmethod
     def of(cls, seed: int) -> _Plan:
@@ -114,6 +116,7 @@ class _Plan:
             inline_size_bytes_max=source.choice((0, 300, 8192)),
             packed_size_bytes_max=source.choice((0, 16 * 1024)),
             crash_pause_s_max=source.choice((4.0, 15.0, 1000.0)),
+            imports=seed % 5 == 4,
         )
 
 
@@ -198,6 +201,7 @@ class _Run:
             Writer(f"writer-{number}", self._regions) for number in range(plan.writer_count)
         ]
         self._administrator = Administrator(self.scheduler.random_stream("users"), self._gateways)
+        self._importer = Importer(self._regions, self.counts) if plan.imports else None
         self._is_peace = False
 
     def execute(self) -> None:
@@ -236,6 +240,8 @@ class _Run:
             spawn(writer.run(self._plan.request_count), writer.name) for writer in self._writers
         ]
         writing.append(spawn(self._administrator.run(self._plan.request_count), "administrator"))
+        if self._importer is not None:
+            writing.append(spawn(self._importer.run(), "importer"))
         for each in writing:
             await each
         self._is_peace = True
@@ -248,6 +254,8 @@ class _Run:
             self.counts.update(operator.counts)
         self._heal()
         await self._until_agreed()
+        if self._importer is not None:
+            await self._importer.check(self._gateways)
         await self._check()
         await self._check_comparison()
 

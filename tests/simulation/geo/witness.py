@@ -21,6 +21,7 @@ from rucket.state.changes import (
     should_replicate,
 )
 from rucket.state.commands import (
+    ChangeImportedVersion,
     CompleteMultipartUpload,
     CreateIamUser,
     DeleteAccessKey,
@@ -28,6 +29,8 @@ from rucket.state.commands import (
     DeleteObject,
     DeleteUser,
     ForgetHistory,
+    ImportTerms,
+    MergeVersion,
     NoteStream,
     PutAccessKey,
     PutEntities,
@@ -124,6 +127,8 @@ class RegionWitness(EventWitness):
             hlc = entry.hlc
             if isinstance(command, DeleteObject) and command.expiration is not None:
                 hlc = command.expiration.version.name.hlc  # Its tombstone may be backdated.
+            elif isinstance(command, MergeVersion | ChangeImportedVersion):
+                hlc = min((name.hlc for name in before.keys() - after.keys()), default=hlc)
             changes = [(place, hlc, change) for change in changes_of(command, entry.hlc)]
             for name in self.peers:
                 self._untold.setdefault(name, []).extend(changes)
@@ -132,6 +137,8 @@ class RegionWitness(EventWitness):
         """All versions of the keys that a client's command is about."""
         match command:
             case PutObject() | CompleteMultipartUpload() | DeleteObject():
+                keys = [command.key]
+            case MergeVersion(imported=ImportTerms()) | ChangeImportedVersion():
                 keys = [command.key]
             case RenameObject():
                 keys = [command.source_key, command.key]

@@ -31,6 +31,7 @@ from rucket.model.errors import (
     EncryptionKeyError,
     RegionRejectedError,
 )
+from rucket.model.imported_ids import written_hlc
 from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
 from rucket.service.geo.comparison.notes import purge_horizon, unsupported_reason
@@ -327,7 +328,7 @@ def _written_hlc(change: SentChange) -> int:
     """Returns the timestamp of a version or deletion. Other changes never wait for the stream."""
     if isinstance(change, SentVersion):
         metadata = change.metadata  # The marker of an expiration is backdated.
-        return newest_timestamp(metadata) if metadata.is_delete_marker else metadata.hlc
+        return newest_timestamp(metadata) if metadata.is_delete_marker else written_hlc(metadata)
     return deletion_hlc(change.tombstone) if isinstance(change, SentRemoval) else 0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.comparison_messages import Verdict
+from rucket.model.imported_ids import written_hlc
 from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import (
     SentAccessKey,
@@ -66,7 +67,7 @@ def _assess_version(
     snapshot: Snapshot, state: BucketState, sent: SentVersion, horizon_hlc: int
 ) -> Verdict:
     new, bucket = sent.metadata, find_bucket(snapshot, state.name)
-    absent = Verdict.MISSING if new.hlc > horizon_hlc else Verdict.UNDECIDED
+    absent = Verdict.MISSING if written_hlc(new) > horizon_hlc else Verdict.UNDECIDED
     if bucket is None:
         return Verdict.PRESENT if _is_deleted(snapshot, state.name, sent) else absent
     if state.bucket is None or bucket.owner_id != state.bucket.owner_id:

@@ -29,11 +29,11 @@ from rucket.model.errors import (
 )
 from rucket.model.key_messages import ObjectRef
 from rucket.model.names import check_object_key
-from rucket.model.version_ids import parse_version_id
 from rucket.ports.asgi import IS_FORWARDED
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.placement import home_of, placement_of
+from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.rows import find_bucket
 from rucket.wire.s3.cross_region.forwarding import (
     buffer_body,
@@ -47,7 +47,7 @@ from rucket.wire.s3.cross_region.upload_routing import (
     regions_of_upload,
     respond_from_upload_region,
 )
-from rucket.wire.s3.objects.object_request import requested_version
+from rucket.wire.s3.objects.object_request import requested_version, with_resolved_version
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, read_delete
 
@@ -87,10 +87,11 @@ async def execute_in_responsible_region(
                 )
             return await _delete_in_home_region(exchange, request, context, route, bucket)
     coordinator = coordinator_of(context)
-    if coordinator is not None and (needed := _needed_object(request, route)) is not None:
+    if coordinator is not None and (needed := await _needed_object(request, context, route)):
         bucket = _find_bucket(context, needed[0])
         if bucket is not None:
             await coordinator.keys.fetch_if_missing(bucket, needed[1])
+            request = await with_resolved_version(request, context)
     return await route.run(request, context)
 
 
@@ -102,10 +103,12 @@ def _requested_object(request: S3Request) -> ObjectRef:
     return ObjectRef(request.key or "", requested_version(request))
 
 
-def _needed_object(request: S3Request, route: Route) -> tuple[str, ObjectRef] | None:
+async def _needed_object(
+    request: S3Request, context: ServiceContext, route: Route
+) -> tuple[str, ObjectRef] | None:
     """Returns the bucket name and the existing object that a write depends on, if there is one."""
     if route.name in _COPIES:
-        return copy_source_of(request)
+        return await copy_source_of(request, context)
     with suppress(S3Error):  # The operation reports invalid requests.
         if route.name in _CHANGES:
             return request.bucket or "", _requested_object(request)
@@ -134,7 +137,7 @@ async def _read(
             body = await buffer_body(exchange, request)
             return await forward(exchange, context, home, body.raw)
         await _pull(context, home, bucket, [ref])
-        return await route.run(request, context)
+        return await route.run(await with_resolved_version(request, context), context)
     try:
         return await route.run(request, context)
     except (NoSuchKey, NoSuchVersion) as error:
@@ -188,7 +191,11 @@ async def _delete_in_home_region(
     home = home_of(context.settings, bucket)
     body = await buffer_body(exchange, request, DELETE_SIZE_BYTES_MAX)
     is_single = route.name == "DeleteObject"
-    refs = [_requested_object(request)] if is_single else _listed_objects(body.document)
+    refs = (
+        [_requested_object(request)]
+        if is_single
+        else await _listed_objects(context, bucket, body.document)
+    )
     coordinator = coordinator_of(context)
     if coordinator is not None:
         # The home region would report success for a version that it has not received yet.
@@ -203,7 +210,9 @@ async def _delete_in_home_region(
     return response
 
 
-def _listed_objects(document: bytes) -> list[ObjectRef]:
+async def _listed_objects(
+    context: ServiceContext, bucket: BucketInfo, document: bytes
+) -> list[ObjectRef]:
     """Returns the valid entries of a DeleteObjects request. The home region reports errors for the
     invalid entries.
     """
@@ -211,7 +220,7 @@ def _listed_objects(document: bytes) -> list[ObjectRef]:
     for item in read_delete(document).objects:
         with suppress(S3Error):
             check_object_key(item.key)
-            version = None if item.version_id is None else parse_version_id(item.version_id)
+            version = await look_up_version(context, bucket.name, item.key, item.version_id)
             refs.append(ObjectRef(item.key, version))
     return refs
 

@@ -24,6 +24,7 @@ from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.s3.multipart import parse_upload_id
+from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.rows import find_bucket, find_completed_upload, find_upload
 from rucket.wire.s3.cross_region.forwarding import (
     buffer_body,
@@ -80,11 +81,13 @@ def regions_of_upload(request: S3Request, context: ServiceContext, route: Route)
     return [name for name in dict.fromkeys(regions) if name != local_region]
 
 
-def copy_source_of(request: S3Request) -> tuple[str, ObjectRef] | None:
+async def copy_source_of(
+    request: S3Request, context: ServiceContext
+) -> tuple[str, ObjectRef] | None:
     """Returns the source bucket name and object of a copy request, if the source is valid."""
     with suppress(S3Error):
         source = parse_copy_source(request.headers.get("x-amz-copy-source", ""))
-        version = None if source.version_id is None else parse_version_id(source.version_id)
+        version = await look_up_version(context, source.bucket, source.key, source.version_id)
         return source.bucket, ObjectRef(source.key, version)
     return None
 
@@ -140,7 +143,7 @@ async def _send_request(
     bucket_name, target = request.bucket or "", ObjectRef(request.key or "")
     if route.name == _COMPLETE:
         await _push_if_needed(context, region, bucket_name, target)
-    elif route.name == "UploadPartCopy" and (source := copy_source_of(request)) is not None:
+    elif route.name == "UploadPartCopy" and (source := await copy_source_of(request, context)):
         await _push_if_needed(context, region, *source)
     if body is None:
         return await buffer_response(await forward_stream(exchange, context, region))

@@ -13,13 +13,14 @@ from rucket.model.errors import (
     MethodNotAllowed,
     PreconditionFailed,
 )
-from rucket.model.version_ids import parse_version_id, version_id_of
+from rucket.model.version_ids import version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.s3.buckets import check_expected_owner, existing_bucket
 from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.versions import accessible_object
 from rucket.state.archives import is_archived
+from rucket.state.version_aliases import resolve_version_id
 from rucket.wire.s3.protocol.copy_source import CopySource, parse_copy_source
 from rucket.wire.s3.protocol.preconditions import COPY_SOURCE, Verdict, parse_preconditions
 from rucket.wire.s3.protocol.request_conditions import access_of
@@ -57,7 +58,6 @@ class CopySourceRequest:
         self.source: CopySource = parse_copy_source(header)
         self.headers: list[tuple[str, str]] = []
         version_id = self.source.version_id
-        self._version = None if version_id is None else parse_version_id(version_id)
         action = action_of("GetObject", has_version=version_id is not None)
         key = self.source.key
         self._access = access_of(request, action, key=key, prefix=key, version_id=version_id)
@@ -78,8 +78,10 @@ class CopySourceRequest:
         """
         bucket = existing_bucket(snapshot, self.source.bucket)
         check_expected_owner(self._settings, snapshot, bucket, self._expected_owner)
+        key, text = self.source.key, self.source.version_id
+        version = None if text is None else resolve_version_id(snapshot, bucket, key, text)
         try:
-            source, content = accessible_object(snapshot, self._access, bucket, self._version)
+            source, content = accessible_object(snapshot, self._access, bucket, version)
         except MethodNotAllowed as error:
             raise InvalidRequest(
                 "The source of a copy request may not specifically refer to a delete marker by "
@@ -88,7 +90,7 @@ class CopySourceRequest:
         if bucket.versioning:
             self.headers = [(f"{_HEADER}-version-id", version_id_of(source))]
         if source.tags and self._copies_tags:
-            action = action_of("GetObjectTagging", has_version=self._version is not None)
+            action = action_of("GetObjectTagging", has_version=version is not None)
             authorize(replace(self._access, action=action), bucket, source)
         return source, content
 

@@ -32,6 +32,7 @@ from rucket.service.authorization.required_actions import rules_for
 from rucket.service.s3.buckets import authorized_bucket, existing_bucket
 from rucket.service.s3.multipart import PART_NUMBER_MAX, UploadName, parse_upload_id
 from rucket.service.s3.new_objects import NO_ACL, ObjectDescription, RequestedAcl
+from rucket.service.s3.version_lookup import look_up_version
 from rucket.service.s3.versions import accessible_metadata
 from rucket.state.commands import WriteCondition
 from rucket.state.object_lock import COMPLIANCE, GOVERNANCE
@@ -308,7 +309,17 @@ def requested_version(request: S3Request) -> VersionName | None:
     """
     if "versionId" not in request.query:
         return None
-    return parse_version_id(request.query.single("versionId") or "")
+    return request.version or parse_version_id(request.query.single("versionId") or "")
+
+
+async def with_resolved_version(request: S3Request, context: ServiceContext) -> S3Request:
+    """Returns a request for which `requested_version` also understands imported version IDs."""
+    if request.bucket is not None and request.key is not None and "versionId" in request.query:
+        with suppress(S3Error):  # The operation reports a malformed ID.
+            text = request.query.single("versionId")
+            version = await look_up_version(context, request.bucket, request.key, text)
+            return msgspec.structs.replace(request, version=version)
+    return request
 
 
 def existing_object_access(request: S3Request, operation: str) -> Access:

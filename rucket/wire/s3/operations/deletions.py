@@ -9,13 +9,13 @@ import msgspec
 from rucket.model.configurations import LOGGING
 from rucket.model.errors import AccessDenied, InvalidArgument, S3Error
 from rucket.model.names import check_object_key
-from rucket.model.version_ids import parse_version_id
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.s3 import objects
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.objects import Deletion
 from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.commands import DeleteCondition
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.timestamps import parse_http_date
@@ -119,7 +119,7 @@ async def delete_objects(request: S3Request, context: ServiceContext) -> S3Respo
     deletions: dict[int, Deletion] = {}
     for position, item in enumerate(requested.objects):
         try:
-            deletions[position] = _deletion(request, context, bucket, item)
+            deletions[position] = await _deletion(request, context, bucket, item)
         except S3Error as error:
             outcomes[position] = error
         if position % _KEYS_PER_SLICE == _KEYS_PER_SLICE - 1:
@@ -139,12 +139,12 @@ async def delete_objects(request: S3Request, context: ServiceContext) -> S3Respo
     return response
 
 
-def _deletion(
+async def _deletion(
     request: S3Request, context: ServiceContext, bucket: BucketInfo, item: ObjectToDelete
 ) -> Deletion:
     """Authorizes one entry of a DeleteObjects request and converts it to a `Deletion`."""
     check_object_key(item.key)
-    version = None if item.version_id is None else parse_version_id(item.version_id)
+    version = await look_up_version(context, bucket.name, item.key, item.version_id)
     action = action_of("DeleteObjects", has_version=version is not None)
     access = access_of(request, action, key=item.key, version_id=item.version_id, etag=item.etag)
     authorize(access, bucket)

@@ -5,10 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
+from rucket.model.imports import IMPORT
 from rucket.model.records import NULL_VERSION
-from rucket.model.version_ids import parse_version_id
+from rucket.service.index_prefetch import read_index
 from rucket.service.s3.version_listing import BEFORE_ALL, ListedVersion, VersionQuery, list_versions
 from rucket.state.object_versions import find_version, name_of
+from rucket.state.rows import applied_position
+from rucket.state.version_aliases import resolve_version_id
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.listings import (
     owners_of,
@@ -22,6 +25,7 @@ from rucket.wire.xml.writer import write_list_versions
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, VersionName
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
 
@@ -42,7 +46,7 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
         prefix=parameters.single("prefix") or "",
         delimiter=parameters.single("delimiter") or "",
         key_marker=key_marker,
-        version_marker=_marker(context, bucket, key_marker, version_id_marker),
+        version_marker=await _marker(context, bucket, key_marker, version_id_marker),
         limit=parse_limit(parameters),
     )
     url_encoded = parse_url_encoding(parameters)
@@ -63,20 +67,27 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
     )
 
 
-def _marker(
+async def _marker(
     context: ServiceContext, bucket: BucketInfo, key: str, version_id: str | None
 ) -> VersionName | None:
     """Returns the version after which a page starts.
 
     The null version must be looked up, because its ID does not encode its position. If it has been
     deleted, the page starts at the key's newest version, which may repeat entries but never skips
-    any.
+    any. The same applies to an imported version.
     """
     if not version_id:
         return None
-    marker = parse_version_id(version_id)
-    if marker != NULL_VERSION:
-        return marker
-    with context.index.snapshot() as snapshot:
+
+    def find(snapshot: Snapshot) -> VersionName:
+        marker = resolve_version_id(snapshot, bucket, key, version_id)
+        # The ID of a deleted imported version may decode to an arbitrary timestamp.
+        if marker != NULL_VERSION and (
+            IMPORT not in bucket.configurations
+            or bucket.created_hlc <= marker.hlc <= applied_position(snapshot)[1]
+        ):
+            return marker
         found = find_version(snapshot, bucket.bucket_id, key, marker)
-    return BEFORE_ALL if found is None else name_of(found[0])
+        return BEFORE_ALL if found is None else name_of(found[0])
+
+    return await read_index(context, find)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from rucket.model.checksums import ChecksumAlgorithm
+    from rucket.model.records import VersionName
     from rucket.policy.requester import Requester
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
@@ -91,6 +92,7 @@ class S3Request(msgspec.Struct, frozen=True):
         region: the region of this server.
         trail: receives the authorization decisions, for the audit log.
         owner_accounts: see `Access.owner_accounts`.
+        version: the version that ``versionId`` refers to, once it has been resolved.
     """
 
     method: str
@@ -113,6 +115,7 @@ class S3Request(msgspec.Struct, frozen=True):
     region: str = ""
     trail: DecisionTrail | None = None
     owner_accounts: dict[str, str] = msgspec.field(default_factory=dict)
+    version: VersionName | None = None
 
 
 class S3Response(msgspec.Struct):

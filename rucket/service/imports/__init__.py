@@ -1,0 +1,1 @@
+"""Imports versions from another object store, with their IDs, dates and order."""

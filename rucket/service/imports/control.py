@@ -1,0 +1,77 @@
+"""Begins the passes of an import, and finishes or abandons the import."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import InvalidArgument, InvalidBucketState, OperatingError
+from rucket.model.feature_versions import IMPORTS_VERSION
+from rucket.model.imports import import_of, is_importing
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.placement import home_of, is_home_region
+from rucket.service.imports.uploads import abort_uploads_before
+from rucket.service.s3.buckets import existing_bucket
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import ChangeImport
+from rucket.state.import_access import STALE_PASS
+
+if TYPE_CHECKING:
+    from rucket.model.imports import ImportControl, ImportState
+    from rucket.model.records import BucketInfo
+    from rucket.service.context import ServiceContext
+
+_HANDSHAKE_TIMEOUT_S: Final = 5.0
+
+
+async def control_import(
+    context: ServiceContext, bucket: BucketInfo, control: ImportControl
+) -> ImportState:
+    """Changes the state of a bucket's import, and returns the new state. Durable on return.
+
+    Raises:
+        InvalidArgument: The source is missing.
+        InvalidBucketState: The state of the import or the deployment does not allow the change.
+    """
+    if context.index.read(cluster_version) < IMPORTS_VERSION:
+        raise _needs_upgrade("this cluster")
+    if not is_home_region(context.settings, bucket):
+        home = home_of(context.settings, bucket)
+        raise InvalidBucketState(f"Send the import to this bucket's home region, which is {home}.")
+    is_begin = control.action == "begin"
+    if is_begin and not (control.source and control.source.isprintable()):
+        raise InvalidArgument("An import needs the name of its source.", ArgumentName="source")
+    if is_begin and not is_importing(bucket):
+        await _check_regions(context)
+    commit_id = new_commit_id(context)
+    pass_id = commit_id.hex() if is_begin else control.pass_id
+    command = ChangeImport(
+        commit_id, bucket.bucket_id, bucket.name, control.action, control.source, pass_id
+    )
+    outcome = committed(await context.commits.commit(command))
+    await abort_uploads_before(context, bucket, outcome.hlc)
+    state = import_of(context.index.read(lambda rows: existing_bucket(rows, bucket.name)))
+    if is_begin and state.pass_id != pass_id:
+        raise InvalidBucketState(STALE_PASS.message)
+    return state
+
+
+async def _check_regions(context: ServiceContext) -> None:
+    """Refuses an import that would stall the replication to a region with an older release."""
+    coordinator = coordinator_of(context)
+    for name, peer in () if coordinator is None else coordinator.keys.peers.items():
+        try:
+            handshake = await peer.call(
+                peer.messages, _HANDSHAKE_TIMEOUT_S, peer.region.handshake, context.settings.region
+            )
+        except OperatingError:
+            continue  # The replication stream checks the region's version before it sends.
+        if handshake.cluster_version < IMPORTS_VERSION:
+            raise _needs_upgrade(f"region {name}")
+
+
+def _needs_upgrade(place: str) -> InvalidBucketState:
+    return InvalidBucketState(
+        f"Importing objects requires cluster version {IMPORTS_VERSION}. Upgrade all nodes in "
+        f"{place}, and run `rucket cluster finish-upgrade` there."
+    )

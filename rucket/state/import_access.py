@@ -1,0 +1,80 @@
+"""Decides who may write to a bucket during an import. No I/O."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import InvalidBucketState, NoSuchBucket
+from rucket.model.feature_versions import IMPORTS_VERSION
+from rucket.model.imported_ids import is_imported_from
+from rucket.model.imports import IMPORT, import_of, is_importing
+from rucket.ports.index import Table
+from rucket.state.bucket_scan import buckets_with
+from rucket.state.cluster_version import cluster_version
+from rucket.state.outcomes import Rejected
+from rucket.state.rows import JOINED_REGION_NAME, find_bucket, find_statistics, put_statistics
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.ports.index import Snapshot, Transaction
+
+IMPORT_UPLOAD: Final = b"import"
+"""The `version_id` in the template of an upload that belongs to an import."""
+
+IMPORT_RUNNING: Final = Rejected(
+    InvalidBucketState.code,
+    "Objects are being imported into this bucket. It accepts writes once an administrator has "
+    "finished or abandoned the import.",
+)
+IMPORT_FINISHED: Final = Rejected(
+    InvalidBucketState.code,
+    "The import into this bucket is finished, and another pass could undo newer writes. To import "
+    "again, use a new bucket.",
+)
+NO_IMPORT: Final = Rejected(InvalidBucketState.code, "No import into this bucket is running.")
+STALE_PASS: Final = Rejected(
+    InvalidBucketState.code,
+    "Another pass has taken over the import into this bucket. Run only one pass at a time.",
+)
+_NOT_IMPORTED: Final = Rejected(
+    InvalidBucketState.code,
+    "The bucket has a version with this key and ID that the import did not create. Abandon the "
+    "import and delete that version, or import into a new bucket.",
+)
+
+
+def bucket_of_pass(
+    snapshot: Snapshot, bucket_id: int, name: str, pass_id: str
+) -> BucketInfo | Rejected:
+    """Returns a bucket if the pass may change it, and otherwise the rejection."""
+    bucket = find_bucket(snapshot, name)
+    if bucket is None or bucket.bucket_id != bucket_id:
+        return Rejected(NoSuchBucket.code)
+    state = import_of(bucket)
+    if state.phase != "running":
+        return IMPORT_FINISHED if state.phase == "finished" else NO_IMPORT
+    region = snapshot.get(Table.META, JOINED_REGION_NAME) or b""
+    return bucket if (state.pass_id, state.region) == (pass_id, region.decode()) else STALE_PASS
+
+
+def ownership_refusal(bucket: BucketInfo, key: str, version: ObjectMetadata) -> Rejected | None:
+    """Returns a rejection unless the bucket's import has created a version."""
+    is_own = is_imported_from(version.version_id, import_of(bucket).source, key)
+    return None if is_own else _NOT_IMPORTED
+
+
+def sync_import_flag(bucket: BucketInfo, transaction: Transaction) -> None:
+    """Copies the state of a bucket's import to its counters, which every write reads anyway."""
+    statistics = find_statistics(transaction, bucket.bucket_id)
+    is_running = is_importing(bucket) and cluster_version(transaction) >= IMPORTS_VERSION
+    if statistics is not None and statistics.is_importing != is_running:
+        changed = msgspec.structs.replace(statistics, is_importing=is_running)
+        put_statistics(transaction, bucket.bucket_id, changed)
+
+
+def sync_all_import_flags(transaction: Transaction) -> None:
+    """Activates the imports that other regions began before this cluster supported imports."""
+    for bucket in buckets_with(transaction, IMPORT):
+        sync_import_flag(bucket, transaction)

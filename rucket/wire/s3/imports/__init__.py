@@ -1,0 +1,1 @@
+"""The operations behind `rucket import objects` (`rucket.model.imports`)."""

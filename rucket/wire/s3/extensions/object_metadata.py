@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlencode
 
 import msgspec
 
@@ -17,49 +16,29 @@ from rucket.model.errors import InvalidArgument, MetadataTooLarge
 from rucket.model.header_values import is_header_value
 from rucket.model.records import UNDECODABLE
 from rucket.model.version_ids import version_id_of
-from rucket.policy.access_control_list import canned_acl, stored_acl
-from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
-from rucket.service.s3.buckets import existing_bucket
-from rucket.service.s3.new_objects import check_public_acl
-from rucket.service.s3.rewriting import Rewrite, active_retention, concurrent_change_error, rewrite
-from rucket.service.s3.versions import accessible_object
+from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
 from rucket.state.object_versions import find_version
 from rucket.state.revisions import revision_of
-from rucket.wire.http.headers import REDIRECT_LOCATION, collect_content_headers
-from rucket.wire.http.timestamps import format_iso8601
+from rucket.wire.http.headers import collect_content_headers
 from rucket.wire.s3.extensions.responses import json_response
+from rucket.wire.s3.extensions.rewrite_access import authorize_write, readable_source
 from rucket.wire.s3.objects.object_request import (
-    LEGAL_HOLD,
-    LOCK_MODE,
-    LOCK_UNTIL,
     OBJECT_DOCUMENT_SIZE_BYTES_MAX,
     accessible_version,
-    bucket_in,
-    existing_object_access,
     key_of,
-    requested_version,
 )
-from rucket.wire.s3.protocol.access_control import CANNED_HEADER, GRANT_HEADERS
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.server_side_encryption import (
     check_customer_key,
-    check_existing_encryption,
-    encryption_request_headers,
 )
 from rucket.wire.s3.protocol.user_metadata import SIZE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.policy.access_control_list import AccessControlList
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _METADATA_NAME: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
-_CANNED_ACLS: Final = (
-    *("private", "public-read", "public-read-write", "authenticated-read"),
-    *("bucket-owner-read", "bucket-owner-full-control"),
-)
 _HEADERS_SIZE_BYTES_MAX: Final = 8 * 1024
 
 
@@ -95,11 +74,11 @@ async def put_metadata(request: S3Request, context: ServiceContext) -> S3Respons
     headers, user_metadata = _content_headers(requested), _user_metadata(requested)
 
     def plan(snapshot: Snapshot) -> Rewrite:
-        bucket, source, content = _readable_source(snapshot, request)
+        bucket, source, content = readable_source(snapshot, request)
         changed = msgspec.structs.replace(
             source, content_headers=headers, user_metadata=user_metadata
         )
-        _authorize_write(snapshot, request, bucket, changed)
+        authorize_write(snapshot, request, bucket, changed)
         check_customer_key(request, context.settings, source.encryption)
         if revision_of(source) != requested.revision:
             raise concurrent_change_error()
@@ -116,78 +95,14 @@ async def revert_object(request: S3Request, context: ServiceContext) -> S3Respon
     expected, key = request.query.single("if-latest"), key_of(request)
 
     def plan(snapshot: Snapshot) -> Rewrite:
-        planned = _readable_source(snapshot, request)
-        _authorize_write(snapshot, request, planned.bucket, planned.metadata)
+        planned = readable_source(snapshot, request)
+        authorize_write(snapshot, request, planned.bucket, planned.metadata)
         newest = find_version(snapshot, planned.bucket.bucket_id, key, None)
         if expected is not None and (newest is None or version_id_of(newest[0]) != expected):
             raise concurrent_change_error()
         return planned
 
     return json_response({"version_id": await rewrite(context, request.requester, key, plan)})
-
-
-def _readable_source(snapshot: Snapshot, request: S3Request) -> Rewrite:
-    """Looks up the source and authorizes reading it."""
-    bucket = existing_bucket(snapshot, request.bucket or "")
-    access, version = existing_object_access(request, "GetObject"), requested_version(request)
-    return Rewrite(bucket, *accessible_object(snapshot, access, bucket, version))
-
-
-def _authorize_write(
-    snapshot: Snapshot, request: S3Request, bucket: BucketInfo, metadata: ObjectMetadata
-) -> None:
-    """Checks a new version against the policies and the bucket's ACL and SSE-C restrictions."""
-    acl = None
-    if metadata.acl is not None and object_ownership(bucket) != OWNER_ENFORCED:
-        acl = stored_acl(metadata.acl, metadata.owner_id)
-    # The request's own attribute headers have no effect, so they must not satisfy a policy.
-    non_attribute_headers = {
-        name: value for name, value in request.headers.items() if not _is_attribute(name)
-    }
-    headers = non_attribute_headers | _attribute_headers(metadata, request)
-    if acl is not None:
-        headers |= _acl_headers(acl, metadata.owner_id, bucket)
-    bucket_in(snapshot, msgspec.structs.replace(request, headers=headers), "CopyObject")
-    check_existing_encryption(bucket, metadata.encryption)
-    if acl is not None:
-        check_public_acl(bucket, acl)
-
-
-def _is_attribute(name: str) -> bool:
-    signing = {"x-amz-date", "x-amz-content-sha256", "x-amz-security-token"}
-    return name.startswith(("x-amz-", "if-")) and name not in signing
-
-
-def _attribute_headers(source: ObjectMetadata, request: S3Request) -> dict[str, str]:
-    """Returns the headers that a client would send to set this version's attributes."""
-    headers = dict(encryption_request_headers(source.encryption, request))
-    headers["x-amz-storage-class"] = source.storage_class
-    if REDIRECT_LOCATION in source.content_headers:
-        headers[REDIRECT_LOCATION] = source.content_headers[REDIRECT_LOCATION]
-    if source.tags:
-        headers["x-amz-tagging"] = urlencode(source.tags)
-    if (retention := active_retention(source, request.received_ms)) is not None:
-        headers[LOCK_MODE] = retention.mode
-        headers[LOCK_UNTIL] = format_iso8601(retention.retain_until_ms)
-    if source.legal_hold:
-        headers[LEGAL_HOLD] = "ON"
-    return headers
-
-
-def _acl_headers(acl: AccessControlList, owner_id: str, bucket: BucketInfo) -> dict[str, str]:
-    """Returns the headers that a client would send to set this ACL on a version."""
-    for name in _CANNED_ACLS:
-        if acl == canned_acl(name, owner_id, bucket.owner_id):
-            return {CANNED_HEADER: name}
-    headers = {
-        name: ", ".join(
-            f'uri="{grant.group}"' if grant.group else f'id="{grant.grantee_id}"'
-            for grant in acl.grants
-            if grant.permission == permission
-        )
-        for name, permission in GRANT_HEADERS.items()
-    }
-    return {name: value for name, value in headers.items() if value}
 
 
 def _text_of(stored: str) -> str:

@@ -88,6 +88,7 @@ class ServiceSettings:
         commit_timeout_s: The time after which a commit fails with ServiceUnavailable.
         archive_classes: The available archive classes (`rucket.model.storage_classes`).
         restore_s: The time until a restored archive object becomes readable.
+        lifecycle_day_ms: The length of a day in lifecycle rules.
         replication_targets: The remote replication targets, each with the users who may use it.
         notification_targets: The targets that bucket notification rules may refer to.
         new_buckets_ignore_acls: Whether new buckets accept and ignore ACLs.
@@ -130,6 +131,7 @@ class ServiceSettings:
     admin_networks: tuple[IPv4Network | IPv6Network, ...] = ()
     archive_classes: frozenset[str] = frozenset()
     restore_s: float = 0.0
+    lifecycle_day_ms: int = field(default=86_400_000, kw_only=True)
     replication_targets: Mapping[str, frozenset[str]] = field(default_factory=dict)
     notification_targets: tuple[NotificationTarget, ...] = ()
     issuers: Mapping[str, Issuer] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""``rucket admin objects``, which counts, deletes and shares objects on behalf of the caller."""
+"""``rucket admin objects``, which counts, deletes, restores and shares objects as the caller."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 
 import typer
 
+from rucket.cli.admin.object_restore import restore
 from rucket.cli.admin.options import (
     ConfigOption,
     EndpointOption,
@@ -18,6 +19,7 @@ from rucket.cli.admin.options import (
     print_json,
     without_none,
 )
+from rucket.cli.admin.prefix_steps import BucketPrefixArgument, numbers_of, prefix_steps
 from rucket.cli.command_group import command_group
 from rucket.model.errors import ConfigurationError, OperatingError
 
@@ -31,15 +33,16 @@ _EPILOG: Final = """These commands need only S3 permissions, so any user's key w
 \b
   rucket admin objects usage photos/2024/
   rucket admin objects empty photos/tmp/ --all-versions
+  rucket admin objects restore photos/2024/ --to 2h
   rucket admin objects share photos/2024/a.jpg --expires 3600
 """
 _FAILURES_SHOWN_MAX: Final = 20
 
-app = command_group("objects", "Count, delete or share the objects in a bucket.", epilog=_EPILOG)
+app = command_group(
+    "objects", "Count, delete, restore or share the objects in a bucket.", epilog=_EPILOG
+)
+app.command()(restore)
 
-BucketPrefixArgument: TypeAlias = Annotated[
-    str, typer.Argument(metavar="BUCKET[/PREFIX]", help="A bucket, or a prefix in a bucket.")
-]
 VersionsOption: TypeAlias = Annotated[
     bool, typer.Option("--all-versions", help="Include noncurrent versions and delete markers.")
 ]
@@ -91,7 +94,7 @@ def empty(
     failures: list[dict[str, Any]] = []
     reported_count = 0
     for step in _steps(client, "x-rucket-empty", place, token, all_versions=all_versions):
-        totals.update(_numbers(step))
+        totals.update(numbers_of(step))
         failures = [*failures, *step["failures"]][:_FAILURES_SHOWN_MAX]
         if step["next_token"] and totals["deleted_count"] > reported_count:
             reported_count = totals["deleted_count"]
@@ -139,7 +142,7 @@ def _count(client: AdminClient, path: str, *, all_versions: bool) -> tuple[Count
     totals: Counter[str] = Counter()
     token = ""
     for step in _steps(client, "x-rucket-usage", path, None, all_versions=all_versions):
-        totals.update(_numbers(step))
+        totals.update(numbers_of(step))
         token = step["empty_token"]
     return totals, token
 
@@ -147,22 +150,6 @@ def _count(client: AdminClient, path: str, *, all_versions: bool) -> tuple[Count
 def _steps(
     client: AdminClient, operation: str, path: str, token: str | None, *, all_versions: bool
 ) -> Iterator[dict[str, Any]]:
-    bucket, _, prefix = path.partition("/")
-    if not bucket:
-        raise ConfigurationError(
-            f"{path!r} does not include a bucket name. Specify BUCKET or BUCKET/PREFIX"
-        )
     method = "GET" if operation == "x-rucket-usage" else "POST"
-    query = {operation: "", "prefix": prefix, "all-versions": str(all_versions).lower()}
-    while True:
-        step = client.request(
-            method, bucket, prefix="", query={**query, **without_none(token=token)}
-        )
-        yield step
-        token = step["next_token"]
-        if token is None:
-            return
-
-
-def _numbers(step: dict[str, Any]) -> dict[str, int]:
-    return {name: value for name, value in step.items() if isinstance(value, int)}
+    query = {operation: "", "all-versions": str(all_versions).lower()}
+    return prefix_steps(client, method, path, query, token)

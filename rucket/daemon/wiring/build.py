@@ -554,6 +554,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         body_idle_timeout_s=settings.server.body_idle_timeout_s,
         body_bytes_per_s_min=settings.server.body_bytes_per_s_min,
         archive_classes=settings.storage.archive_classes,
+        lifecycle_day_ms=round(settings.storage.lifecycle.day_s * 1000),
         restore_s=settings.storage.archive.restore_s,
         replication_targets=settings.replication.users_by_target(),
         notification_targets=tuple(each.target for each in settings.notifications.targets),

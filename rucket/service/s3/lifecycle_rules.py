@@ -59,7 +59,7 @@ class BucketRules:
         self._minimum_size = stored.transition_default_minimum_object_size
         self._by_prefix: dict[str, list[LifecycleRule]] = {}
         for rule in self.enabled:
-            self._by_prefix.setdefault(_prefix(rule), []).append(rule)
+            self._by_prefix.setdefault(prefix_of_rule(rule), []).append(rule)
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
 
     def for_version(self, version: RankedVersion) -> list[LifecycleRule]:
@@ -112,7 +112,9 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
         return None
     listed = RankedVersion(key, metadata, None, 0, is_only_version=True)
     found = []
-    for rule in sorted(rules_of(stored).for_version(listed), key=lambda rule: -len(_prefix(rule))):
+    for rule in sorted(
+        rules_of(stored).for_version(listed), key=lambda rule: -len(prefix_of_rule(rule))
+    ):
         if rule.expiration is None:
             continue
         if rule.expiration.days is not None:
@@ -154,7 +156,7 @@ def _matches(rule: LifecycleRule, version: RankedVersion) -> bool:
     )
 
 
-def _prefix(rule: LifecycleRule) -> str:
+def prefix_of_rule(rule: LifecycleRule) -> str:
     """Returns the prefix under which a rule is indexed."""
     if rule.filter is None:
         return rule.prefix or ""

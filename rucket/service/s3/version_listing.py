@@ -50,6 +50,7 @@ class VersionQuery:
         key_marker: Only keys and common prefixes greater than this value are listed.
         version_marker: Also lists the versions of `key_marker` that are older than this version.
         limit: Maximum number of versions and common prefixes.
+        latest_only: Whether to list only the newest version or delete marker of each key.
     """
 
     bucket_id: int
@@ -58,6 +59,7 @@ class VersionQuery:
     key_marker: str = ""
     version_marker: VersionName | None = None
     limit: int = 1000
+    latest_only: bool = False
 
 
 class ListedVersion(NamedTuple):
@@ -116,15 +118,16 @@ class _Scan:
             group = self._group(marker)
             if group is not None and query.version_marker is None:
                 self._skip_group(group)
-            elif query.version_marker is None:
-                self._current = max(self._current, bucket + marker + b"\0")
-                after = prefix_end(versions_prefix(query.bucket_id, query.key_marker))
-                self._noncurrent = max(self._noncurrent, after or b"")
+            elif query.version_marker is None or query.latest_only:
+                self._skip_key(query.key_marker)
 
     def scan_next(self, snapshot: Snapshot) -> None:
         """Reads and merges the next slices of rows from OBJECTS and OBJECT_VERSIONS."""
         query, entries = self._query, self._page.entries
-        if entries and isinstance(entries[-1], ListedVersion):
+        if query.latest_only:
+            if self._last_key is not None:
+                self._skip_key(self._last_key.decode())
+        elif entries and isinstance(entries[-1], ListedVersion):
             self._resume_after(snapshot, entries[-1].key, name_of(entries[-1].metadata))
         elif not entries and query.key_marker and query.version_marker is not None:
             self._resume_after(snapshot, query.key_marker, query.version_marker)
@@ -179,6 +182,8 @@ class _Scan:
     def _add_row(self, key: bytes, value: bytes) -> bool:
         """Adds a row to the page. Returns whether to continue with the next row."""
         page = self._page
+        if self._query.latest_only and key == self._last_key:
+            return True
         if len(page.entries) == self._query.limit:
             page.is_truncated = self.is_complete = True
             return False
@@ -199,6 +204,11 @@ class _Scan:
             return None
         found = key.find(self._delimiter, len(self._prefix))
         return None if found < 0 else key[: found + len(self._delimiter)]
+
+    def _skip_key(self, key: str) -> None:
+        bucket_id = self._query.bucket_id
+        self._current = max(self._current, bucket_prefix(bucket_id) + key.encode() + b"\0")
+        self._noncurrent = max(self._noncurrent, prefix_end(versions_prefix(bucket_id, key)) or b"")
 
     def _skip_group(self, group: bytes) -> None:
         bucket = bucket_prefix(self._query.bucket_id)

@@ -7,16 +7,17 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.configurations import LOGGING, OBJECT_LOCK
-from rucket.model.errors import InvalidArgument, InvalidRequest
+from rucket.model.errors import InvalidRequest
 from rucket.model.version_ids import version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.geo.placement import home_of
 from rucket.service.s3.emptying import empty_step
-from rucket.service.s3.ingest import applied_hlc
-from rucket.service.s3.prefix_scan import Cursor, Selection, parse_cursor
+from rucket.service.s3.prefix_scan import Cursor, Selection
 from rucket.service.s3.prefix_usage import count_step
 from rucket.wire.s3.extensions.responses import json_response
+from rucket.wire.s3.extensions.restore_times import format_restore_time
+from rucket.wire.s3.extensions.step_requests import check_parameters, cursor_of, flag_of
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import may_bypass
 from rucket.wire.s3.protocol.error_document import message_of, status_of
@@ -30,14 +31,11 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _FAILURES_SHOWN_MAX: Final = 20
-_PARAMETERS: Final = frozenset(
-    {"x-rucket-usage", "x-rucket-empty", "prefix", "all-versions", "token"}
-)
 
 
 async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Response:
     """Counts the next batch of objects under a prefix."""
-    selection, cursor = _selection(request, context), _cursor(request, context)
+    selection, cursor = _selection(request, context), cursor_of(request, context)
     usage, next_cursor = await count_step(context, selection, cursor)
     return json_response(
         {
@@ -50,7 +48,7 @@ async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Res
 
 async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes the next batch of objects under a prefix. Each deletion is authorized separately."""
-    selection, cursor = _selection(request, context), _cursor(request, context)
+    selection, cursor = _selection(request, context), cursor_of(request, context)
     bucket = selection.bucket
     deletes_versions = selection.all_versions and bool(bucket.versioning)
     if deletes_versions and context.peer_regions and OBJECT_LOCK in bucket.configurations:
@@ -95,6 +93,7 @@ async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Respons
             "kept_count": kept_count,
             "failed_count": len(failures),
             "failures": failures[:_FAILURES_SHOWN_MAX],
+            "undo_time": format_restore_time(cursor.as_of),
             "next_token": next_cursor and next_cursor.token(),
         }
     )
@@ -110,23 +109,8 @@ async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Respons
 
 def _selection(request: S3Request, context: ServiceContext) -> Selection:
     """Authorizes the request as a listing of the prefix."""
-    # A misspelled prefix would select the whole bucket, and an ignored delimiter would satisfy a
-    # policy's s3:delimiter condition.
-    for name, _ in request.query.pairs:
-        if name not in _PARAMETERS and not name.lower().startswith("x-amz-"):
-            raise InvalidArgument(
-                "This operation accepts only the parameters prefix, all-versions and token.",
-                ArgumentName=name,
-            )
-    flag = request.query.single("all-versions")
-    if flag not in {None, "true", "false"}:
-        raise InvalidArgument(
-            "The parameter `all-versions` must be true or false.", ArgumentName="all-versions"
-        )
-    bucket = bucket_of(context, request, "ListObjectVersions" if flag == "true" else "ListObjects")
-    return Selection(bucket, request.query.single("prefix") or "", flag == "true")
-
-
-def _cursor(request: S3Request, context: ServiceContext) -> Cursor:
-    token = request.query.single("token")
-    return Cursor(applied_hlc(context)) if token is None else parse_cursor(token)
+    operation = "x-rucket-usage" if request.method == "GET" else "x-rucket-empty"
+    check_parameters(request, operation, "all-versions")
+    all_versions = flag_of(request, "all-versions")
+    bucket = bucket_of(context, request, "ListObjectVersions" if all_versions else "ListObjects")
+    return Selection(bucket, request.query.single("prefix") or "", all_versions)

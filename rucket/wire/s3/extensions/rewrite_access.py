@@ -14,6 +14,7 @@ from rucket.service.s3.new_objects import check_public_acl
 from rucket.service.s3.rewriting import Rewrite, active_retention
 from rucket.service.s3.versions import accessible_object
 from rucket.wire.http.headers import REDIRECT_LOCATION
+from rucket.wire.http.request_target import QueryParameters
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.s3.objects.object_request import (
     LEGAL_HOLD,
@@ -41,6 +42,20 @@ _CANNED_ACLS: Final = (
 )
 
 
+def implied_request(
+    request: S3Request, method: str, bucket: str, key: str, version_id: str | None = None
+) -> S3Request:
+    """Returns the plain object request that policies see for one part of a larger operation."""
+    pairs = [it for it in request.query.pairs if it[0].startswith(("X-Amz-", "AWSAccessKeyId"))]
+    if version_id is not None:
+        pairs.append(("versionId", version_id))
+    headers = {name: value for name, value in request.headers.items() if not _is_attribute(name)}
+    query = QueryParameters(tuple(pairs))
+    return msgspec.structs.replace(
+        request, method=method, bucket=bucket, key=key, query=query, headers=headers
+    )
+
+
 def readable_source(snapshot: Snapshot, request: S3Request) -> Rewrite:
     """Looks up the source and authorizes reading it."""
     bucket = existing_bucket(snapshot, request.bucket or "")
@@ -49,7 +64,11 @@ def readable_source(snapshot: Snapshot, request: S3Request) -> Rewrite:
 
 
 def authorize_write(
-    snapshot: Snapshot, request: S3Request, bucket: BucketInfo, metadata: ObjectMetadata
+    snapshot: Snapshot,
+    request: S3Request,
+    bucket: BucketInfo,
+    metadata: ObjectMetadata,
+    implied_headers: dict[str, str] | None = None,
 ) -> None:
     """Checks a new version against the policies and the bucket's ACL and SSE-C restrictions."""
     acl = None
@@ -59,7 +78,9 @@ def authorize_write(
     non_attribute_headers = {
         name: value for name, value in request.headers.items() if not _is_attribute(name)
     }
-    headers = non_attribute_headers | _attribute_headers(metadata, request)
+    headers = (
+        non_attribute_headers | _attribute_headers(metadata, request) | (implied_headers or {})
+    )
     if acl is not None:
         headers |= _acl_headers(acl, metadata.owner_id, bucket)
     bucket_in(snapshot, msgspec.structs.replace(request, headers=headers), "CopyObject")

@@ -11,8 +11,10 @@ from rucket.model.errors import AccessDenied, InvalidArgument, S3Error
 from rucket.model.names import check_object_key
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
+from rucket.service.index_prefetch import read_index
 from rucket.service.s3 import objects
 from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.guarded_deletion import check_keeps_null_version
 from rucket.service.s3.objects import Deletion
 from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.service.s3.version_lookup import look_up_version
@@ -65,6 +67,8 @@ async def delete_object(request: S3Request, context: ServiceContext) -> S3Respon
             bypasses_governance=bypasses_governance(request, bucket, "DeleteObject"),
             is_replicated=not is_replica_request(request.headers),
         )
+        if version is None and request.headers.get("x-rucket-keep-versions") == "true":
+            await read_index(context, lambda it: check_keeps_null_version(it, bucket, deletion.key))
     is_replicated_delete_marker = (
         not deletion.is_replicated and version is None and bucket.versioning
     )

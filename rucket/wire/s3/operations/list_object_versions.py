@@ -48,6 +48,7 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
         key_marker=key_marker,
         version_marker=await _marker(context, bucket, key_marker, version_id_marker),
         limit=parse_limit(parameters),
+        latest_only=parameters.single("x-rucket-latest") == "true",
     )
     url_encoded = parse_url_encoding(parameters)
     page = await list_versions(context, query)

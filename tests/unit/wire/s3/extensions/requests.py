@@ -5,10 +5,16 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
+from rucket.service.encryption.object_encryption import ObjectEncryption
+from rucket.state.rows import find_bucket, find_object_with_content
+from rucket.wire.app import make_app
 from tests.unit.in_process_client import Client
+from tests.unit.service.encryption.keys import ring
+from tests.unit.service.sessions.store import policy
 
 if TYPE_CHECKING:
     from tests.unit.in_process_client import Answer
@@ -73,3 +79,51 @@ def write_before_next_commit(store: Store, key: str, headers: dict[str, str]) ->
         return await commit(command)
 
     commits.commit = overtaken
+
+
+def upload_huge_object(store: Store, key: str) -> None:
+    """Stores an object of more than 5 GiB, whose parts all share one blob."""
+    put(store, "part", bytes(32 * 1024**2))
+    upload_id = send(store, "POST", f"{path_of(key)}?uploads").xml.findtext("UploadId")
+    target, parts = f"{path_of(key)}?uploadId={upload_id}", ""
+    for number in range(1, 162):
+        source = {"x-amz-copy-source": "/data/part"}
+        etag = send(store, "PUT", f"{target}&partNumber={number}", b"", source).xml.findtext("ETag")
+        parts += f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
+    send(
+        store,
+        "POST",
+        target,
+        f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode(),
+    )
+
+
+def stored_content(store: Store, key: str) -> Any:
+    """Returns an object's size and the blob ranges that it references."""
+    with store.gateway.index.snapshot() as snapshot:
+        bucket_id = find_bucket(snapshot, "data").bucket_id
+        metadata, content = find_object_with_content(snapshot, bucket_id, key)
+    return metadata.size_bytes, content
+
+
+def contents(store: Store) -> dict[str, bytes]:
+    keys = send(store, "GET", "/data?list-type=2").texts("Contents/Key")
+    return {key: send(store, "GET", path_of(key)).body for key in keys}
+
+
+def enable_encryption(store: Store) -> None:
+    store.application = make_app(replace(store.gateway, encryption=ObjectEncryption(ring(1))))
+
+
+def user_without(store: Store, action: str, keys: str) -> Caller:
+    denial = {"Effect": "Deny", "Action": action, "Resource": f"arn:aws:s3:::data/{keys}"}
+    return store.user("limited", policy({"Action": "s3:*", "Resource": "*"}, denial))
+
+
+def upload_in_parts(store: Store, headers: dict[str, str]) -> str:
+    upload_id = send(store, "POST", "/data/a/1?uploads", headers=headers).xml.findtext("UploadId")
+    target = f"/data/a/1?uploadId={upload_id}"
+    etag = send(store, "PUT", f"{target}&partNumber=1", b"data" * 5000).headers["etag"]
+    part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+    document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
+    return send(store, "POST", target, document).headers.get("x-amz-version-id", "null")

@@ -18,6 +18,7 @@ from tests.unit.wire.s3.extensions.requests import (
     put,
     send,
     set_versioning,
+    upload_in_parts,
     write_before_next_commit,
 )
 
@@ -52,19 +53,10 @@ def _attributes(store: Store) -> object:
     return kept, [send(store, "GET", f"/data/a/1{part}").body for part in ("", "?acl", "?tagging")]
 
 
-def _upload_in_parts(store: Store, headers: dict[str, str]) -> str:
-    upload_id = send(store, "POST", "/data/a/1?uploads", headers=headers).xml.findtext("UploadId")
-    target = f"/data/a/1?uploadId={upload_id}"
-    etag = send(store, "PUT", f"{target}&partNumber=1", b"data" * 5000).headers["etag"]
-    part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
-    document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
-    return send(store, "POST", target, document).headers.get("x-amz-version-id", "null")
-
-
 def test_an_edit_and_a_revert_keep_every_other_attribute(store: Store) -> None:
     store.application = make_app(replace(store.gateway, encryption=ObjectEncryption(ring(1))))
     enable_object_lock(store)
-    original = _upload_in_parts(store, _ATTRIBUTES)
+    original = upload_in_parts(store, _ATTRIBUTES)
     before = _attributes(store)
 
     assert _edit(store.root, user_metadata={"Title": "café"})["version_id"] != original
@@ -78,7 +70,7 @@ def test_an_edit_and_a_revert_keep_every_other_attribute(store: Store) -> None:
 
 
 def test_an_edit_in_an_unversioned_bucket_keeps_the_data(store: Store) -> None:
-    _upload_in_parts(store, {})
+    upload_in_parts(store, {})
     headers = {"content-type": "text/plain", "content-disposition": 'inline; filename="é"'}
 
     assert _edit(store.root, content_headers=headers) == {"version_id": None}

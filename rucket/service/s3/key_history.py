@@ -1,0 +1,128 @@
+"""Finds the version of each key that was current at an earlier time."""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK
+from rucket.model.hlc import physical_ms_of
+from rucket.model.replication import REPLICATION
+from rucket.service.index_prefetch import read_index
+from rucket.service.s3.lifecycle_rules import due_ms, matches_prefix, prefix_of_rule, rules_of
+from rucket.service.s3.prefix_scan import Cursor, read_entries
+from rucket.state.expirations import EXPIRED
+from rucket.state.object_versions import find_version
+from rucket.validation.lifecycle import filters_by_key_only
+
+if TYPE_CHECKING:
+    from rucket.model.configurations import LifecycleRule
+    from rucket.model.records import ObjectMetadata
+    from rucket.service.context import ServiceContext
+    from rucket.service.s3.prefix_scan import Selection
+
+ENTRIES_PER_STEP: Final = 500
+_VISIBLE_STATE: Final = attrgetter(
+    *"etag size_bytes checksum content_headers user_metadata tags acl owner_id".split()
+)
+
+
+class KeyHistory(NamedTuple):
+    """A key's state now and at an earlier time.
+
+    Attributes:
+        earlier: The newest remaining version or delete marker that existed at that time.
+        next_hlc: The timestamp of the oldest remaining entry that was written after that time.
+    """
+
+    key: str
+    newest: ObjectMetadata
+    earlier: ObjectMetadata | None = None
+    next_hlc: int | None = None
+
+    @property
+    def wanted(self) -> ObjectMetadata | None:
+        """The version that was current, or None if the object did not exist."""
+        return None if self.earlier is None or self.earlier.is_delete_marker else self.earlier
+
+    @property
+    def is_unchanged(self) -> bool:
+        """Whether a reader gets the same result now as at the earlier time."""
+        if self.wanted is None:
+            return self.newest.is_delete_marker
+        return bool(_VISIBLE_STATE(self.wanted) == _VISIBLE_STATE(self.newest))
+
+
+def written_hlc(metadata: ObjectMetadata) -> int:
+    """Returns when a version took effect. A lifecycle rule may backdate its delete marker."""
+    history = metadata.history
+    return metadata.hlc if history is None else history.changed.get(EXPIRED, metadata.hlc)
+
+
+async def read_histories(
+    context: ServiceContext, selection: Selection, cursor: Cursor, hlc: int
+) -> tuple[list[KeyHistory], Cursor | None]:
+    """Returns the next keys and the next cursor. A key's versions may span several steps."""
+    entries, has_more = await read_entries(context, selection, cursor, ENTRIES_PER_STEP)
+    histories: dict[str, KeyHistory] = {}
+    # The client supplies the cursor, and is authorized to list only the prefix.
+    if cursor.version is not None and cursor.key.startswith(selection.prefix):
+        bucket_id = selection.bucket.bucket_id
+        newest = await read_index(context, lambda it: find_version(it, bucket_id, cursor.key, None))
+        if newest is not None:
+            histories[cursor.key] = KeyHistory(cursor.key, newest[0], None, cursor.version.hlc)
+    for key, metadata, _ in entries:
+        history = histories.get(key) or KeyHistory(key, metadata)
+        if history.earlier is None:
+            histories[key] = (
+                history._replace(earlier=metadata)
+                if written_hlc(metadata) <= hlc
+                else history._replace(next_hlc=metadata.hlc)
+            )
+    found = list(histories.values())
+    if not has_more:
+        return found, None
+    if found[-1].earlier is None:
+        return found[:-1], cursor.after(entries[-1])
+    return found, Cursor(cursor.as_of, found[-1].key)
+
+
+class ExpiredHistory:
+    """Infers from the lifecycle rules which history may be missing, as expiry leaves no record.
+
+    Attributes:
+        rules: The rules that may have removed a selected version that was current at `hlc`.
+    """
+
+    def __init__(self, context: ServiceContext, selection: Selection, hlc: int) -> None:
+        self._now_ms, self._day_ms = context.clock.wall_ms(), context.settings.lifecycle_day_ms
+        documents, prefix = selection.bucket.configurations, selection.prefix
+        self._may_retain = OBJECT_LOCK in documents or REPLICATION in documents
+        self.rules = [
+            rule
+            for rule in (rules_of(documents[LIFECYCLE]).enabled if LIFECYCLE in documents else ())
+            if self._is_due(rule, hlc)
+            and (matches_prefix(rule, prefix) or prefix_of_rule(rule).startswith(prefix))
+        ]
+
+    def affects(self, history: KeyHistory) -> bool:
+        """Returns whether a version between `earlier` and the next entry may have expired.
+
+        Versions normally expire oldest first, so a remaining version shows that no later one has
+        expired. Filters, locks and pending replication can change that order.
+        """
+        return history.next_hlc is not None and any(
+            matches_prefix(rule, history.key)
+            and self._is_due(rule, history.next_hlc)
+            and (history.wanted is None or self._may_retain or not filters_by_key_only(rule))
+            for rule in self.rules
+        )
+
+    def _is_due(self, rule: LifecycleRule, noncurrent_hlc: int) -> bool:
+        expiration = rule.noncurrent_version_expiration
+        if expiration is None:
+            return False
+        days = expiration.noncurrent_days
+        return (
+            not days or due_ms(physical_ms_of(noncurrent_hlc), days, self._day_ms) <= self._now_ms
+        )

@@ -1,0 +1,161 @@
+"""CloneObject and MoveObject, which have no size limit and never replace an existing object.
+
+A move within an unversioned bucket is an atomic rename. Any other move commits the copy first, and
+then deletes the source only if it is unchanged. An interruption can therefore leave both objects,
+but never neither.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from rucket.model.errors import (
+    ConditionalRequestConflict,
+    InvalidArgument,
+    PreconditionFailed,
+)
+from rucket.service.index_prefetch import read_index
+from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.copying import CopyPlan, copy_object
+from rucket.service.s3.guarded_deletion import check_keeps_null_version, delete_unchanged
+from rucket.service.s3.new_objects import ObjectDescription, new_metadata
+from rucket.service.s3.renaming import RenameTargets, rename_object
+from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
+from rucket.state.commands import WriteCondition
+from rucket.state.placement import placement_group
+from rucket.state.revisions import revision_of
+from rucket.state.rows import find_object
+from rucket.state.rules.object_rules import ANY_ETAG
+from rucket.wire.s3.extensions.responses import json_response
+from rucket.wire.s3.extensions.rewrite_access import authorize_write, implied_request
+from rucket.wire.s3.objects.copy_request import CopySourceRequest
+from rucket.wire.s3.objects.object_request import bucket_in, key_of
+from rucket.wire.s3.protocol.checksums import DEFAULT_ALGORITHM, ComputedChecksum
+from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION, encryption_of_write
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+    from rucket.service.encryption.object_encryption import ObjectEncryption
+    from rucket.state.object_versions import Version
+    from rucket.wire.s3.protocol.operation import S3Request, S3Response
+
+_SOURCE: Final = "x-amz-copy-source"
+
+
+async def transfer_object(request: S3Request, context: ServiceContext) -> S3Response:
+    """Copies or moves the current version of an object to a key that has no object."""
+    return json_response({"version_id": await _Transfer(request, context).run()})
+
+
+class _Transfer:
+    """A single copy or move."""
+
+    def __init__(self, request: S3Request, context: ServiceContext) -> None:
+        self._context, self._key = context, key_of(request)
+        self._is_move = "x-rucket-move" in request.query
+        self._read = CopySourceRequest(request, context.settings, copies_tags=True)
+        source = self._read.source
+        has_options = any(name.startswith(("if-", f"{_SOURCE}-")) for name in request.headers)
+        if has_options or source.version_id is not None or "versionId" in request.query:
+            raise InvalidArgument(
+                "This operation does not accept version IDs, conditions or SSE-C keys. Use "
+                "CopyObject instead."
+            )
+        self._write = implied_request(request, "PUT", request.bucket or "", self._key)
+        self._delete = implied_request(request, "DELETE", source.bucket, source.key)
+        self._headers = {_SOURCE: request.headers[_SOURCE], "if-none-match": ANY_ETAG}
+        self._is_rename = self._is_move and source.bucket == request.bucket
+        self._revision: str | None = None
+
+    async def run(self) -> str | None:
+        """Returns the ID of the new version, or None for a null version."""
+        context, source_key = self._context, self._read.source.key
+        source_bucket, source, planned = await read_index(context, self._plan)
+        if self._is_rename and not source_bucket.versioning:
+            await rename_object(
+                context,
+                lambda snapshot, _: RenameTargets(*self._plan(snapshot)[:2], None),
+                source_key,
+                self._key,
+                "",
+            )
+            return None
+        self._revision = revision_of(source)
+        version_id = await self._copy(source_bucket, planned.bucket)
+        if self._is_move:
+            owner_id = self._write.requester.canonical_id
+            try:
+                await delete_unchanged(context, source_bucket, source_key, source, owner_id)
+            except (PreconditionFailed, ConditionalRequestConflict) as error:
+                raise ConditionalRequestConflict(
+                    "The object was copied, but the source changed during the move and was not "
+                    "deleted. Compare the two objects."
+                ) from error
+        return version_id
+
+    def _plan(self, snapshot: Snapshot) -> tuple[BucketInfo, ObjectMetadata, Rewrite]:
+        """Checks the whole transfer. Returns the source's bucket, the source and the new object."""
+        source, content = self._read.find(snapshot)
+        if self._revision not in {None, revision_of(source)}:
+            raise concurrent_change_error()
+        source_bucket = existing_bucket(snapshot, self._read.source.bucket)
+        if self._is_move:
+            bucket_in(snapshot, self._delete, "DeleteObject")
+            check_keeps_null_version(snapshot, source_bucket, self._read.source.key)
+        bucket = existing_bucket(snapshot, self._write.bucket or "")
+        metadata = replace(
+            source,
+            retention=None,
+            legal_hold=False,
+            had_legal_hold=False,
+            placement_group=placement_group(bucket.bucket_id, self._key),
+        )
+        if not self._is_rename:
+            owner_id = self._new_metadata(bucket, source).owner_id
+            metadata = replace(metadata, owner_id=owner_id, acl=None)
+        authorize_write(snapshot, self._write, bucket, metadata, self._headers)
+        if find_object(snapshot, bucket.bucket_id, self._key) is not None:
+            raise PreconditionFailed(
+                "The destination already has an object with this name. Choose another name, or "
+                "delete that object first."
+            )
+        check_keeps_null_version(snapshot, bucket, self._key)
+        return source_bucket, source, Rewrite(bucket, metadata, content)
+
+    async def _copy(self, source_bucket: BucketInfo, bucket: BucketInfo) -> str | None:
+        context = self._context
+        if bucket.name != source_bucket.name and BUCKET_CONFIGURATION in bucket.configurations:
+            encryption = await encryption_of_write(self._write, context, bucket)
+            if encryption.is_enabled:
+                return await self._copy_encrypted(bucket, encryption)
+        return await rewrite(
+            context, self._write.requester, self._key, lambda snapshot: self._plan(snapshot)[2]
+        )
+
+    async def _copy_encrypted(self, bucket: BucketInfo, encryption: ObjectEncryption) -> str | None:
+        """Applies another bucket's default encryption, which may require rewriting the data."""
+
+        def find(snapshot: Snapshot) -> Version:
+            _, source, planned = self._plan(snapshot)
+            return source, planned.content
+
+        def plan_copy(source: ObjectMetadata) -> CopyPlan:
+            self._read.check(source, size_bytes=0)
+            checksum = (lambda: ComputedChecksum(DEFAULT_ALGORITHM)) if source.parts else None
+            return CopyPlan(self._new_metadata(bucket, source), checksum)
+
+        condition = WriteCondition(if_none_match=(ANY_ETAG,))
+        stored = await copy_object(
+            self._context, find, bucket, self._key, plan_copy, condition, encryption
+        )
+        return stored.version_id
+
+    def _new_metadata(self, bucket: BucketInfo, source: ObjectMetadata) -> ObjectMetadata:
+        description = ObjectDescription(
+            source.content_headers, source.user_metadata, source.storage_class, source.tags
+        )
+        return new_metadata(self._context, bucket, self._write.requester, description)

@@ -12,6 +12,7 @@ PAGES = [
     _BASE,
     f"{_BASE}?prefix=campaigns/&deleted=1",
     f"{_BASE}?prefix=drafts/",
+    f"{_BASE}/rewind?time=2020-01-01T00:00:00Z",
     f"{_BASE}/search?q=launch",
     f"{_BASE}/details?key=hero-banner.png",
     f"{_BASE}/details?key=release-notes.md",

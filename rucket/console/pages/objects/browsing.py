@@ -2,51 +2,48 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.console.api import ApiError, optional
 from rucket.console.page import FormError
-from rucket.console.pages.objects.listings import list_objects, list_versions, versioning_of
+from rucket.console.pages.objects.listings import versioning_of
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of
+from rucket.console.pages.objects.paging import SORTED_ENTRIES_MAX, read_page
 
 if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
 
-PAGE_SIZE: Final = 100
-
 
 async def browse(page: Page) -> Response:
     """Shows the contents of a folder. Text after the prefix's last slash filters the names."""
-    location, after = ObjectLocation(page), page.query.get("after")
+    location = ObjectLocation(page)
     prefix, location.prefix = location.prefix, folder_of(location.prefix)
     shows_deleted = page.query.get("deleted") == "1"
-    read = list_versions if shows_deleted else list_objects
     try:
-        listing = await read(page, prefix, PAGE_SIZE, delimiter="/", after=after)
+        shown = await read_page(page, prefix)
     except ApiError as error:
         if error.code != "AccessDenied":
             raise
         return page.render("objects/denied.html", error.status, place=location, error=error)
     # An empty object that has the folder's own key only marks the folder.
     entries = [
-        entry
-        for entry in listing.entries
-        if entry.is_latest and (entry.size_bytes or entry.key != location.prefix)
+        entry for entry in shown.listing.entries if entry.size_bytes or entry.key != location.prefix
     ]
     view = {"prefix": prefix, "deleted": "1" if shows_deleted else None}
-    next_marker = listing.next_query.get("after")
     return page.render(
         "objects/browse.html",
         place=location,
         name_start=prefix[len(location.prefix) :],
-        folders=listing.folders,
+        folders=shown.listing.folders,
         entries=entries,
         shows_deleted=shows_deleted,
         versioning=await versioning_of(page),
-        next_url=location.url(**view, after=next_marker) if next_marker else "",
-        first_url=location.url(**view) if after else "",
+        shown=shown,
+        view=view,
+        sort_limit=SORTED_ENTRIES_MAX,
+        links={name: location.url(**view, **query) for name, query in shown.links.items()},
     )
 
 

@@ -8,12 +8,15 @@ from urllib.parse import unquote
 
 from rucket.console.api import ApiError
 from rucket.console.page import FormError
-from rucket.console.pages.objects.browsing import PAGE_SIZE, step_parameters
+from rucket.console.pages.objects.browsing import step_parameters
 from rucket.console.pages.objects.listings import versioning_of
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of
-from rucket.console.pages.objects.versions import delete_version
+from rucket.console.pages.objects.paging import PAGE_SIZE
+from rucket.console.pages.objects.versions import delete_version, remove_delete_markers
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from starlette.responses import Response
 
     from rucket.console.page import Page
@@ -23,38 +26,59 @@ async def delete_object(page: Page) -> Response:
     """Deletes an object, or permanently deletes one version."""
     location = ObjectLocation(page)
     if location.version is not None:
-        await delete_version(page, location, location.version, page.query.get("etag") or '""')
+        await delete_version(page, location.key, location.version, page.query.get("etag") or '""')
         return page.redirect(location.object_url(version=None), toast="The version was deleted.")
-    await page.api.s3("DELETE", location.bucket, location.key)
+    await delete_current(page, location.key)
     return page.redirect(
         location.url(prefix=folder_of(location.key)), toast="The object was deleted."
     )
 
 
+async def delete_current(page: Page, key: str) -> None:
+    """Deletes an object, unless its delete marker would replace an older version."""
+    await page.api.s3(
+        "DELETE", page.params["bucket"], key, headers={"x-rucket-keep-versions": "true"}
+    )
+
+
 async def delete_selected(page: Page) -> Response:
-    """Deletes the selected objects.
+    """Deletes the selected objects. DeleteObjects is not used, as XML cannot express every key."""
+    return await _change_selected(page, "key", delete_current, "deleted")
+
+
+async def undelete_selected(page: Page) -> Response:
+    """Undeletes the selected objects."""
+    return await _change_selected(page, "deleted", remove_delete_markers, "undeleted")
+
+
+async def _change_selected(
+    page: Page, field: str, change: Callable[[Page, str], Awaitable[None]], verb: str
+) -> Response:
+    """Changes each key in a form field.
 
     The keys arrive percent-encoded, because browsers normalize line breaks in form values.
     """
     location = ObjectLocation(page)
-    keys = [unquote(each) for each in (await page.form()).getlist("key") if each]
+    keys = [unquote(each) for each in (await page.form()).getlist(field) if each]
     if not 1 <= len(keys) <= PAGE_SIZE:
         raise FormError(f"Select 1 to {PAGE_SIZE} objects.")
     refused = []
-    for key in keys:  # DeleteObjects is not used, because XML cannot express every key.
+    for key in keys:
         try:
-            await page.api.s3("DELETE", location.bucket, key)
+            await change(page, key)
+        except FormError as error:
+            refused.append(f"{location.label(key)}: {error}")
         except ApiError as error:
-            if error.status != HTTPStatus.FORBIDDEN:
+            if error.status not in {HTTPStatus.FORBIDDEN, HTTPStatus.CONFLICT}:
                 raise
             refused.append(f"{location.label(key)}: {error.explanation or error.message}")
     if refused:
-        deleted_count = len(keys) - len(refused)
         raise FormError(
-            f"Deleted {deleted_count} of {len(keys)} objects. The first error was for {refused[0]}"
+            f"{verb.title()} {len(keys) - len(refused)} of {len(keys)} objects. "
+            f"The first error was for {refused[0]}"
         )
-    toast = f"{len(keys)} objects were deleted." if len(keys) > 1 else "The object was deleted."
-    return page.redirect(location.url(prefix=location.prefix), toast=toast)
+    toast = f"{len(keys)} objects were {verb}." if len(keys) > 1 else f"The object was {verb}."
+    return page.redirect(location.listing_url(), toast=toast)
 
 
 async def empty_page(page: Page) -> Response:

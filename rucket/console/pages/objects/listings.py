@@ -55,9 +55,11 @@ async def list_versions(
     delimiter: str | None = None,
     after: str | None = None,
     after_version: str | None = None,
+    latest_only: bool = False,
 ) -> Listing:
     """Lists versions and delete markers. `after` is a key."""
     query = {"versions": "", "key-marker": after, "version-id-marker": after_version}
+    query["x-rucket-latest"] = "true" if latest_only else None
     root = await _list(page, prefix, limit, delimiter, query)
     next_query = {
         "after": unquote_plus(root.findtext("NextKeyMarker", "")),

@@ -48,13 +48,18 @@ class ObjectLocation:
             )
         return key
 
-    def url(self, action: str = "", /, **query: str | None) -> str:
+    def url(self, action: str = "", /, **query: object) -> str:
         """Returns the URL of a page or action for this bucket."""
         return self._page.url(f"/buckets/{self.bucket}/objects/{action}".rstrip("/"), **query)
 
     def object_url(self, action: str = "details", /, **query: str | None) -> str:
         """Returns the URL of a page or action for this object and version."""
         return self.url(action, **{"key": self.key, "version": self.version, **query})
+
+    def listing_url(self) -> str:
+        """Returns the URL of the page of a listing from which an action was started."""
+        names = "prefix", "deleted", "sort", "page", "after", "back"
+        return self.url(**{name: self._page.query.getlist(name) for name in names})
 
     def crumbs(self, path: str) -> list[tuple[str, str]]:
         """Returns the label and URL of the bucket and of each folder in a path."""

@@ -57,10 +57,17 @@ async def restore(page: Page) -> Response:
 
 
 async def undelete(page: Page) -> Response:
-    """Removes the delete markers that hide an object's newest version."""
+    """Undeletes an object, and returns to the listing or to the object's page."""
     location = ObjectLocation(page)
-    listing = await listings.list_versions(page, location.key, _MARKERS_MAX + 1)
-    found = [entry for entry in listing.entries if entry.key == location.key]
+    await remove_delete_markers(page, location.key)
+    url = location.listing_url() if "listing" in page.query else location.object_url(version=None)
+    return page.redirect(url, toast="The object was undeleted.")
+
+
+async def remove_delete_markers(page: Page, key: str) -> None:
+    """Removes the delete markers that hide an object's newest version."""
+    listing = await listings.list_versions(page, key, _MARKERS_MAX + 1)
+    found = [entry for entry in listing.entries if entry.key == key]
     markers = list(takewhile(lambda entry: entry.is_delete_marker, found))
     if len(markers) == len(found):
         raise FormError(
@@ -69,13 +76,12 @@ async def undelete(page: Page) -> Response:
             "version list."
         )
     for marker in reversed(markers):
-        await delete_version(page, location, marker.version, '""')
-    return page.redirect(location.object_url(version=None), toast="The object was undeleted.")
+        await delete_version(page, key, marker.version, '""')
 
 
-async def delete_version(page: Page, location: ObjectLocation, version: str, etag: str) -> None:
+async def delete_version(page: Page, key: str, version: str, etag: str) -> None:
     """Permanently deletes a version. For a delete marker, `etag` is an empty pair of quotes."""
     # The ID "null" is reused by every write while versioning is suspended.
     headers = {"if-match": etag} if version == "null" else {}
     query = {"versionId": version}
-    await page.api.s3("DELETE", location.bucket, location.key, query=query, headers=headers)
+    await page.api.s3("DELETE", page.params["bucket"], key, query=query, headers=headers)

@@ -1,57 +1,9 @@
-// Selection, dialogs, and the jobs that run in steps: searching, counting and emptying.
+// Dialogs, and the jobs that run in steps: searching, counting and emptying.
 "use strict";
 
 (() => {
   const MATCHES_PER_PAGE = 200;
-  const FAILURES_SHOWN_MAX = 20;
-  const number = (value) => value.toLocaleString("en-US");
-  const plural = (count, noun, nouns = `${noun}s`) => `${number(count)} ${count === 1 ? noun : nouns}`;
-
-  // Requests one step after another. The button `data-toggle` in `panel` stops and continues the
-  // job, and retries a failed step. `onStep` can return true to pause.
-  function createJob({ panel, errorBox, url, method, token, onStep, onState }) {
-    const toggle = panel.querySelector("[data-toggle]");
-    const labels = { running: "Stop", stopping: "Stopping", stopped: "Continue", failed: "Retry" };
-    let state;
-
-    function enter(next) {
-      state = next;
-      toggle.hidden = state === "done";
-      toggle.textContent = labels[state] ?? "";
-      errorBox.hidden = state !== "failed";
-      const isBusy = state === "running" || state === "stopping";
-      panel.querySelector("[data-running]")?.toggleAttribute("hidden", !isBusy);
-      onState(state === "stopping" ? "running" : state);
-    }
-
-    async function run() {
-      enter("running");
-      try {
-        for (;;) {
-          const address = new URL(url, location.href);
-          if (token) address.searchParams.set("token", token);
-          const step = await Rucket.fetch(address, { method });
-          const pauses = onStep(step);
-          token = step.next_token;
-          if (!token) return enter("done");
-          if (pauses || state === "stopping") return enter("stopped");
-        }
-      } catch (error) {
-        errorBox.querySelector("[data-message]").textContent = error.message;
-        enter("failed");
-      }
-    }
-
-    const stop = () => state === "running" && enter("stopping");
-    toggle.onclick = () => (state === "stopped" || state === "failed" ? run() : stop());
-    return { run, stop, isBusy: () => state === "running" || state === "stopping" };
-  }
-
-  function addNumbers(totals, step) {
-    for (const [name, value] of Object.entries(step)) {
-      if (typeof value === "number") totals[name] = (totals[name] ?? 0) + value;
-    }
-  }
+  const { addNumbers, createJob, number, plural, showFailures, withQuery } = Rucket.steps;
 
   function showUsage(root, totals) {
     const values = [
@@ -132,6 +84,7 @@
     const find = (selector) => panel.querySelector(selector);
     const totals = { deleted_count: 0, deleted_size_bytes: 0, kept_count: 0, failed_count: 0 };
     const titles = { running: "Deleting", stopped: "Stopped", failed: "Interrupted", done: "Finished" };
+    const undo = find("[data-undo]");
     panel.hidden = false;
     panel.focus();
     find("progress").max = total;
@@ -150,16 +103,13 @@
           kept ? `Kept ${number(kept)}.` : "",
           failed ? `Could not delete ${number(failed)}.` : "",
         ].join(" ");
-        const list = find(".refused");
-        for (const { key, version_id: version, message } of step.failures.slice(0, FAILURES_SHOWN_MAX - list.children.length)) {
-          const name = version ? `${key} (version ${version})` : key;
-          list.append(Object.assign(document.createElement("li"), { textContent: `${name}: ${message}` }));
-        }
-        find("[data-refused]").hidden = !failed;
+        showFailures(panel, step.failures, failed, "could not be deleted");
+        if (undo) undo.href = withQuery(undo.href, { time: step.undo_time, "keep-new": true });
       },
       onState(state) {
         find("h2").textContent = titles[state];
         find("[data-done]").hidden = state !== "done";
+        if (undo) undo.hidden = state === "running" || !totals.deleted_count;
       },
     });
     addEventListener("beforeunload", (event) => job.isBusy() && event.preventDefault());
@@ -197,21 +147,6 @@
         (total() ? form : root.querySelector("[data-nothing]")).hidden = false;
       },
     }).run();
-  });
-
-  Rucket.ready("#selection", (form) => {
-    const table = form.parentElement.querySelector("table");
-    const all = table.querySelector("[data-select-all]");
-    const boxes = [...table.querySelectorAll("[name=key]")];
-    table.addEventListener("change", ({ target }) => {
-      if (target === all) for (const box of boxes) box.checked = all.checked;
-      const count = boxes.filter((box) => box.checked).length;
-      all.checked = count === boxes.length;
-      all.indeterminate = count > 0 && !all.checked;
-      form.hidden = !count;
-      form.dataset.confirmTitle = `Delete ${plural(count, "object")}?`;
-      form.querySelector("strong").textContent = `${plural(count, "object")} selected`;
-    });
   });
 
   Rucket.ready(".pairs", (list) => {

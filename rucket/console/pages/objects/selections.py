@@ -1,0 +1,169 @@
+"""Counts, copies, moves and deletes selected objects and folders, one step per request."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+from urllib.parse import quote
+
+import msgspec
+
+from rucket.console.api import ApiError
+from rucket.console.page import FormError
+from rucket.console.pages.objects.deleting import delete_current
+from rucket.console.pages.objects.listings import list_objects
+from rucket.console.pages.objects.locations import ObjectLocation, folder_of
+from rucket.console.pages.objects.paging import PAGE_SIZE
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from starlette.responses import Response
+
+    from rucket.console.page import Page
+
+_REQUESTS_IN_FLIGHT_MAX: Final = 10
+_Key = Annotated[str, msgspec.Meta(min_length=1)]
+_Folder = Annotated[str, msgspec.Meta(pattern=r"/\Z")]
+
+
+class Selection(msgspec.Struct, forbid_unknown_fields=True):
+    """The selected items, and the action to apply to them.
+
+    Attributes:
+        bucket, destination: The bucket and folder that receive a copy or a move.
+        name: The new name, if a single item is selected.
+        empty_token: The token from the count, which protects later writes from a deletion.
+    """
+
+    action: Literal["count", "copy", "move", "rename", "delete"]
+    keys: tuple[_Key, ...] = ()
+    folders: tuple[_Folder, ...] = ()
+    bucket: str = ""
+    destination: str = ""
+    name: str | None = None
+    empty_token: str = ""
+
+
+async def selection_step(page: Page) -> Response:
+    """Handles the next batch of one folder. The last step handles the selected objects."""
+    selection = await page.json(Selection)
+    folders = selection.folders
+    if not 1 <= len(folders) + len(selection.keys) <= PAGE_SIZE:
+        raise FormError(f"Select 1 to {PAGE_SIZE} objects or folders.")
+    position, _, token = page.query.get("token", "0").partition(":")
+    if position not in map(str, range(len(folders) + 1)):
+        raise FormError("The position in the selection is not valid. Reload the page.")
+    index = int(position)
+    run = {"count": _count, "delete": _delete}.get(selection.action, _transfer)
+    step = await run(page, selection, folders[index] if index < len(folders) else "", token or None)
+    if step.get("next_token"):
+        step["next_token"] = f"{index}:{step['next_token']}"
+    else:
+        step["next_token"] = str(index + 1) if index < len(folders) else None
+    return page.json_response(step)
+
+
+async def _count(
+    page: Page, selection: Selection, folder: str, token: str | None
+) -> dict[str, Any]:
+    if not folder:
+        return {"object_count": len(selection.keys)}
+    query = {"x-rucket-usage": "", "prefix": folder, "token": token}
+    return dict((await page.api.s3("GET", page.params["bucket"], query=query)).json)
+
+
+async def _delete(
+    page: Page, selection: Selection, folder: str, token: str | None
+) -> dict[str, Any]:
+    if not folder:
+        return await _for_each(list(selection.keys), partial(delete_current, page))
+    if not selection.empty_token:
+        raise FormError("The folders must be counted before they can be deleted. Reload the page.")
+    query = {"x-rucket-empty": "", "prefix": folder, "token": token or selection.empty_token}
+    step = (await page.api.s3("POST", page.params["bucket"], query=query)).json
+    return {**step, "done_count": step["deleted_count"], "folder": folder}
+
+
+async def _transfer(
+    page: Page, selection: Selection, folder: str, token: str | None
+) -> dict[str, Any]:
+    source_bucket = page.params["bucket"]
+    bucket = source_bucket if selection.action == "rename" else selection.bucket.strip()
+    if not bucket:
+        raise FormError("Enter the name of the destination bucket.")
+    targets = _targets(selection)
+    sources = selection.folders if bucket == source_bucket else ()
+    if bucket == source_bucket and any(path == target for path, target in targets.items()):
+        raise FormError("The destination is the same as the source. Choose another name or folder.")
+    if any(target.startswith(sources) for target in targets.values()):
+        raise FormError("A folder cannot be copied or moved into itself. Choose another folder.")
+    query = {"x-rucket-clone" if selection.action == "copy" else "x-rucket-move": ""}
+
+    async def transfer(key: str) -> None:
+        target = targets[folder] + key[len(folder) :] if folder else targets[key]
+        if target.startswith(sources):  # A later step would transfer the object again.
+            raise ApiError(
+                HTTPStatus.CONFLICT, "InvalidRequest", "The new key is inside a selected folder."
+            )
+        headers = {"x-amz-copy-source": quote(f"/{source_bucket}/{key}")}
+        await page.api.s3("POST", bucket, target, query=query, headers=headers)
+
+    keys, next_token = list(selection.keys), None
+    if folder:
+        listing = await list_objects(page, folder, PAGE_SIZE, after=token)
+        keys, next_token = [entry.key for entry in listing.entries], listing.next_query.get("after")
+    parent = _parent_of(next(iter(targets.values())))
+    url = page.url(f"/buckets/{bucket}/objects", prefix=parent)
+    return {**await _for_each(keys, transfer), "next_token": next_token, "destination_url": url}
+
+
+def _targets(selection: Selection) -> dict[str, str]:
+    """Returns the new path of each selected item."""
+    paths, name = [*selection.folders, *selection.keys], selection.name
+    if name is not None and (len(paths) > 1 or name.strip() in {"", ".", ".."} or "/" in name):
+        raise FormError('Enter a name without a slash. It cannot be empty, "." or "..".')
+    destination = _parent_of(paths[0])
+    if selection.action != "rename" and selection.destination != destination:
+        typed = selection.destination.strip().strip("/")
+        if typed and not {"", ".", ".."}.isdisjoint(typed.split("/")):
+            raise FormError('Enter the full path of the folder, without "//", "." or "..".')
+        destination = typed and f"{typed}/"
+    if name is not None:
+        return {paths[0]: destination + name + ("/" if selection.folders else "")}
+    return {path: destination + path[len(_parent_of(path)) :] for path in paths}
+
+
+def _parent_of(path: str) -> str:
+    return folder_of(path.removesuffix("/"))
+
+
+async def _for_each(keys: list[str], act: Callable[[str], Awaitable[None]]) -> dict[str, Any]:
+    """Applies an action to each key, and reports the keys for which it was refused."""
+    failures = []
+    for start in range(0, len(keys), _REQUESTS_IN_FLIGHT_MAX):
+        batch = keys[start : start + _REQUESTS_IN_FLIGHT_MAX]
+        errors = await asyncio.gather(*map(act, batch), return_exceptions=True)
+        for key, error in zip(batch, errors, strict=True):
+            if error is None:
+                continue
+            if not isinstance(error, ApiError) or _affects_every_key(error):
+                raise error
+            failures.append(
+                {"key": ObjectLocation.label(key), "message": error.explanation or error.message}
+            )
+    return {
+        "done_count": len(keys) - len(failures),
+        "failed_count": len(failures),
+        "failures": failures,
+    }
+
+
+def _affects_every_key(error: ApiError) -> bool:
+    return (
+        error.is_session_ended
+        or error.status == HTTPStatus.SERVICE_UNAVAILABLE
+        or error.code in {"NoSuchBucket", "InvalidBucketName"}
+    )

@@ -1,0 +1,87 @@
+"""Renaming, moving, deleting and restoring objects and folders."""
+
+import pytest
+from playwright.sync_api import expect
+
+_KEYS = ["docs/a", "docs/b", "logs/c", "note", "taken"]
+
+
+@pytest.fixture
+def keys(tab, s3, bucket):
+    """Opens a versioned bucket, and returns a function that lists its keys."""
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    for key in _KEYS:
+        s3.put_object(Bucket=bucket, Key=key, Body=key)
+    tab.goto(f"/buckets/{bucket}/objects")
+    return lambda: [each["Key"] for each in s3.list_objects_v2(Bucket=bucket)["Contents"]]
+
+
+def _click(scope, name, role="button"):
+    scope.get_by_role(role, name=name, exact=True).click()
+
+
+def test_an_object_is_renamed_and_moved_with_a_folder(tab, keys, check_accessibility):
+    dialog = tab.get_by_role("dialog")
+    tab.get_by_label("Actions for note").click()
+    _click(tab, "Rename")
+    tab.get_by_label("New name").fill("taken")
+    _click(dialog, "Rename")
+    expect(dialog).to_contain_text("already has an object")
+    check_accessibility(tab)
+    tab.get_by_label("New name").fill("<b>")
+    _click(dialog, "Rename")
+    with tab.expect_navigation():
+        _click(dialog, "Done")
+
+    tab.get_by_label("Select <b>").check()
+    tab.get_by_label("Select the folder docs").check()
+    check_accessibility(tab)
+    _click(tab, "Move")
+    expect(dialog).to_contain_text("3 objects in total")
+    tab.get_by_label("Destination folder").fill("old")
+    check_accessibility(tab)
+    _click(dialog, "Move")
+    _click(dialog, "Open destination", "link")
+
+    expect(tab.locator("td.name")).to_have_text(["docs", "<b>"])
+    assert keys() == ["logs/c", "old/<b>", "old/docs/a", "old/docs/b", "taken"]
+
+
+def test_a_folder_deletion_is_undone_and_so_is_the_restore(tab, bucket, keys, check_accessibility):
+    tab.goto(f"/buckets/{bucket}/objects/empty?prefix=docs/")
+    tab.locator("#typed").fill(bucket)
+    _click(tab, "Delete folder")
+
+    for counts, expected in (("0200", _KEYS), ("0020", _KEYS[2:])):
+        with tab.expect_navigation():
+            _click(tab, "Undo", "link")
+        expect(tab.locator(".stat strong")).to_have_text(list(counts))
+        _click(tab, "Restore")
+        expect(tab.get_by_text("The restore has finished")).to_be_visible()
+        assert keys() == expected
+    check_accessibility(tab)
+
+
+def test_a_selection_with_folders_is_counted_deleted_and_undeleted(
+    tab, s3, bucket, keys, check_accessibility
+):
+    dialog = tab.get_by_role("dialog")
+    tab.get_by_label("Select everything").check()
+    _click(tab, "Delete selected")
+    expect(dialog).to_contain_text("5 objects in total")
+    s3.put_object(Bucket=bucket, Key="logs/later")
+    tab.locator("#typed").fill(bucket)
+    _click(dialog, "Delete")
+    expect(dialog).to_contain_text("Deleted 5 of 5 objects. Kept 1 newer object.")
+    check_accessibility(tab)
+    _click(dialog, "Undo the deletion of logs/", "link")
+    _click(tab, "Restore")
+    expect(tab.get_by_text("The restore has finished")).to_be_visible()
+
+    tab.goto(f"/buckets/{bucket}/objects?deleted=1")
+    tab.get_by_label("Select note").check()
+    with tab.expect_navigation():
+        _click(tab, "Undelete selected")
+
+    assert tab.url.endswith("deleted=1")
+    assert keys() == ["logs/c", "logs/later", "note"]

@@ -6,10 +6,11 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK
-from rucket.model.hlc import physical_ms_of
+from rucket.model.hlc import LOGICAL_MASK, physical_ms_of
 from rucket.model.replication import REPLICATION
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.lifecycle_rules import due_ms, matches_prefix, prefix_of_rule, rules_of
+from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.expirations import EXPIRED
 from rucket.state.object_versions import find_version
@@ -59,6 +60,18 @@ def written_hlc(metadata: ObjectMetadata) -> int:
     return metadata.hlc if history is None else history.changed.get(EXPIRED, metadata.hlc)
 
 
+def _existed_at(metadata: ObjectMetadata, hlc: int) -> bool:
+    """Returns whether a version had been written at a timestamp.
+
+    An imported version's date can differ from its timestamp. A user's time, which covers a whole
+    millisecond, refers to that date. The exact time of an undo refers to the timestamp.
+    """
+    date_ms = modified_ms(metadata)
+    if date_ms != physical_ms_of(metadata.hlc) and hlc & LOGICAL_MASK == LOGICAL_MASK:
+        return date_ms <= physical_ms_of(hlc)
+    return written_hlc(metadata) <= hlc
+
+
 async def read_histories(
     context: ServiceContext, selection: Selection, cursor: Cursor, hlc: int
 ) -> tuple[list[KeyHistory], Cursor | None]:
@@ -76,7 +89,7 @@ async def read_histories(
         if history.earlier is None:
             histories[key] = (
                 history._replace(earlier=metadata)
-                if written_hlc(metadata) <= hlc
+                if _existed_at(metadata, hlc)
                 else history._replace(next_hlc=metadata.hlc)
             )
     found = list(histories.values())

@@ -11,6 +11,7 @@ from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.service.s3.prefix_scan import Cursor
 from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.s3.extensions.restore_times import format_restore_time, parse_restore_time
+from tests.support.object_import import DATE_MS, version
 from tests.unit.wire.s3.extensions.requests import (
     AWKWARD_KEYS,
     call,
@@ -26,6 +27,7 @@ from tests.unit.wire.s3.extensions.requests import (
     user_without,
     write_before_next_commit,
 )
+from tests.unit.wire.s3.imports.destination import Destination
 
 _RESTORE = "/data?x-rucket-restore"
 
@@ -164,6 +166,23 @@ def test_an_object_whose_history_may_have_expired_is_not_deleted(store):
     assert "lifecycle rules" in preview["warnings"][0]
     assert contents(store) == {"a/1": b"new", "b/1": b"x"}
     assert _restore(store.root, time, include_uncertain="true")[0]["deleted"] == 1
+
+
+def test_imported_versions_are_restored_by_their_original_dates(store):
+    bucket, run = Destination(store.gateway), store.runner.run
+    run(bucket.control("begin"))
+    for order, date_ms in enumerate([*range(DATE_MS, DATE_MS + 5), 4 * DATE_MS], 1):
+        run(
+            bucket.apply(
+                version("k", f"id/{order}+", b"%d" % order, order=order, modified_ms=date_ms)
+            )
+        )
+    assert run(bucket.control("finish")) == "finished"
+
+    _, preview = _restore(store.root, format_exact_iso8601(DATE_MS + 1), prefix="k")
+    assert contents(store)["k"] == b"2"
+    _restore(store.root, preview["undo_time"])
+    assert contents(store)["k"] == b"6"
 
 
 def test_unsafe_requests_are_refused(store):

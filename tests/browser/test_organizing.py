@@ -57,7 +57,7 @@ def test_a_folder_deletion_is_undone_and_so_is_the_restore(tab, bucket, keys, ch
             _click(tab, "Undo", "link")
         expect(tab.locator(".stat strong")).to_have_text(list(counts))
         _click(tab, "Restore")
-        expect(tab.get_by_text("The restore has finished")).to_be_visible()
+        expect(tab.get_by_role("heading", name="The restore has finished")).to_be_visible()
         assert keys() == expected
     check_accessibility(tab)
 
@@ -76,7 +76,7 @@ def test_a_selection_with_folders_is_counted_deleted_and_undeleted(
     check_accessibility(tab)
     _click(dialog, "Undo the deletion of logs/", "link")
     _click(tab, "Restore")
-    expect(tab.get_by_text("The restore has finished")).to_be_visible()
+    expect(tab.get_by_role("heading", name="The restore has finished")).to_be_visible()
 
     tab.goto(f"/buckets/{bucket}/objects?deleted=1")
     tab.get_by_label("Select note").check()

@@ -2,19 +2,23 @@
 
 A row has a key, a value and an optional attachment. Scans skip attachments, so rarely needed data,
 such as an object's inline bytes or blob list, adds no cost to listings. Keys are ordered bytewise.
+
+Large tables grow with the objects and may be stored on another machine. Code on an event loop reads
+them only through the asynchronous methods of `IndexReader`.
 """
 
 from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, ParamSpec, Protocol, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
     from contextlib import AbstractContextManager
 
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -57,6 +61,27 @@ Row = tuple[bytes, bytes]
 
 FullRow = tuple[bytes, bytes, bytes]
 """A key, its value and its attachment (empty if it has none)."""
+
+SMALL_TABLES: Final = frozenset(
+    {
+        Table.META,
+        Table.BUCKETS,
+        Table.BUCKETS_BY_OWNER,
+        Table.BUCKET_STATISTICS,
+        Table.USERS,
+        Table.USER_ATTRIBUTES,
+        Table.ACCESS_KEYS,
+        Table.REGION_NODES,
+        Table.STREAMS,
+        Table.REGISTERS,
+        Table.ENTITIES,
+        Table.IAM_LINKS,
+    }
+)
+"""The tables that every node stores, and that may be read on the event loop."""
+
+LARGE_TABLES: Final = frozenset(Table) - SMALL_TABLES
+"""The tables that grow with the number of objects or writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +154,10 @@ class ReadSnapshot(Snapshot, Protocol):
         """
         ...
 
+    def preload(self, table: Table, keys: Iterable[bytes]) -> None:
+        """Announces lookups, so that a remote index can fetch their rows in one round trip."""
+        del table, keys
+
 
 class Transaction(Snapshot, Protocol):
     """A writable snapshot that sees its own uncommitted changes."""
@@ -162,6 +191,27 @@ class IndexReader(Protocol):
         """
         with self.snapshot() as snapshot:
             return find(snapshot)
+
+    async def look_up(self, find: Callable[[Snapshot], T]) -> T:
+        """Like `read`, for a few lookups or short scans that include large tables.
+
+        `find` runs on the event loop. It may be interrupted at any read and called again, so it
+        must have no side effects.
+        """
+        return self.read(find)
+
+    async def query(self, find: Callable[[ReadSnapshot], T]) -> T:
+        """Runs `find` exactly once on a new snapshot of all tables, possibly in a worker thread."""
+        with self.snapshot() as snapshot:
+            return find(snapshot)
+
+    async def offload(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+        """Calls a function that opens its own snapshots of this reader to read large tables.
+
+        The function may run in a worker thread, so it must not use the event loop or modify objects
+        that other tasks use.
+        """
+        return work(*arguments, **keywords)
 
     def disk_usage(self) -> IndexDiskUsage | None:
         """Returns the disk usage, or None if this reader has no access to the index files."""

@@ -24,8 +24,7 @@ async def read_index(context: ServiceContext, find: Callable[[ReadSnapshot], T])
     offloading = context.offloading_index
     if offloading is not None and offloading.is_needed():
         return await context.tasks.run_blocking(offloading.read, find)
-    with context.index.snapshot() as snapshot:
-        return find(snapshot)
+    return await context.index.query(find)
 
 
 async def prefetch(context: ServiceContext, find: Callable[[ReadSnapshot], object]) -> None:

@@ -17,14 +17,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
 
-from rucket.ports.index import Table
+from typing_extensions import override
+
+from rucket.ports.index import IndexReader, Table
 from rucket.store.index.change_tracking import CACHED_TABLES
 from rucket.store.index.row_versions import group_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import AbstractContextManager
 
-    from rucket.ports.index import FullRow, IndexReader, Row, Snapshot
+    from rucket.ports.index import FullRow, IndexDiskUsage, ReadSnapshot, Row, Snapshot
     from rucket.store.index.row_versions import RowVersions
 
 T = TypeVar("T")
@@ -46,7 +49,7 @@ class _CacheMissError(Exception):
     """A cache miss. The row must be read from the index."""
 
 
-class CachingIndexReader:
+class CachingIndexReader(IndexReader):
     """A caching `IndexReader` for a single thread.
 
     Args:
@@ -57,11 +60,19 @@ class CachingIndexReader:
     def __init__(
         self, index: IndexReader, row_versions: RowVersions, size_bytes_max: int = SIZE_BYTES_MAX
     ) -> None:
-        self.snapshot = index.snapshot
-        self.disk_usage = index.disk_usage
+        self._index = index
         self._row_versions = row_versions
         self._rows = _CachedRows(row_versions, size_bytes_max)
 
+    @override
+    def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
+        return self._index.snapshot()
+
+    @override
+    def disk_usage(self) -> IndexDiskUsage | None:
+        return self._index.disk_usage()
+
+    @override
     def read(self, find: Callable[[Snapshot], T]) -> T:
         """See `IndexReader.read`."""
         try:
@@ -69,7 +80,7 @@ class CachingIndexReader:
         except _CacheMissError:
             pass
         newest = self._row_versions.newest
-        with self.snapshot() as snapshot:
+        with self._index.snapshot() as snapshot:
             return find(_CachingSnapshot(snapshot, self._rows, newest))
 
 

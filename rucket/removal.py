@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 from rucket.model.names import BlobId
-from rucket.ports.index import Table
+from rucket.ports.index import Table, preload
 from rucket.state.commands import ForgetGarbage, decode_command
 from rucket.state.rows import garbage_since_hlc, reference_count
 from rucket.state.rules.abandoned_blobs import abandoned_at
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
     from rucket.ports.replicas import BlobPeer
+
+BLOB_TABLES = (Table.BLOB_REFERENCES, Table.GARBAGE)
 
 
 # --- blobs that no object needs, according to the log
@@ -107,7 +109,7 @@ def permit_orphans(snapshot: Snapshot, blob_ids: Iterable[BlobId], abandoned_hlc
     earlier reference, and the log rejects every later one. No clock is involved.
     """
     abandoned = abandoned_at(snapshot, abandoned_hlc)
-    orphans = (each for each in blob_ids if each in abandoned and is_unknown(snapshot, each))
+    orphans = filter_unknown(snapshot, [each for each in blob_ids if each in abandoned])
     return Permit(tuple(orphans), is_cluster_wide=False)
 
 
@@ -118,7 +120,7 @@ def permit_uncommitted(snapshot: Snapshot, blob_ids: Iterable[BlobId]) -> Permit
     request cannot commit (`rucket.service.new_blobs`). A blob that appears in the index is kept
     regardless.
     """
-    unknown = (blob_id for blob_id in blob_ids if is_unknown(snapshot, blob_id))
+    unknown = filter_unknown(snapshot, list(blob_ids))
     return Permit(tuple(unknown), is_cluster_wide=True)
 
 
@@ -132,8 +134,16 @@ def permit_peer_request(current: Snapshot | None, blob_ids: Iterable[BlobId]) ->
             if this node cannot catch up, because the references in its index may be outdated.
     """
     if current is not None:
+        blob_ids = list(blob_ids)
+        preload(current, [Table.BLOB_REFERENCES], blob_ids)
         blob_ids = (each for each in blob_ids if not reference_count(current, each))
     return Permit(tuple(blob_ids), is_cluster_wide=False)
+
+
+def filter_unknown(snapshot: Snapshot, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+    """Returns the blobs that are neither referenced nor listed as garbage."""
+    preload(snapshot, BLOB_TABLES, blob_ids)
+    return [each for each in blob_ids if is_unknown(snapshot, each)]
 
 
 def is_unknown(snapshot: Snapshot, blob_id: BlobId) -> bool:

@@ -27,7 +27,7 @@ from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId
-from rucket.ports.index import Table
+from rucket.ports.index import Table, preload, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
@@ -39,6 +39,7 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from rucket.ports.index import Row, Snapshot
     from rucket.service.context import ServiceContext
 
 _BATCH_SIZE = 500
@@ -140,8 +141,9 @@ class GarbageCollector:
         return True
 
     async def _remove_page(self, position: bytes) -> int:
-        with self._context.index.snapshot() as snapshot:
+        def find(snapshot: Snapshot) -> tuple[list[Row], removal.Permit]:
             rows = snapshot.scan(Table.GARBAGE, position, None, _BATCH_SIZE)
+            preload(snapshot, removal.BLOB_TABLES, (key for key, _ in rows))
             for key, value in rows:
                 row = decode_row(Table.GARBAGE, key, value)
                 if problems := row_problems(snapshot, Table.GARBAGE, row):
@@ -150,6 +152,9 @@ class GarbageCollector:
                     )
             listed = (BlobId(key) for key, _ in rows)
             permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc)
+            return rows, permit
+
+        rows, permit = await self._context.index.query(find)
         removed = await _remove(self._context, permit) if permit.blob_ids else 0
         self._position = rows[-1][0] + b"\0" if len(rows) == _BATCH_SIZE else None
         return removed
@@ -202,7 +207,9 @@ async def remove_orphans(context: ServiceContext, candidates_max: int = CANDIDAT
         cutoff_ms = context.clock.wall_ms() - ORPHAN_AGE_MS_MIN
         old = [blob_id for blob_id, written_ms in found if written_ms < cutoff_ms]
         for start in range(0, len(old), _BATCH_SIZE):
-            candidates += _untracked_blobs(context, old[start : start + _BATCH_SIZE])
+            candidates += await context.index.offload(
+                _untracked_blobs, context, old[start : start + _BATCH_SIZE]
+            )
             await context.tasks.sleep(0)
         if len(candidates) >= candidates_max:
             await _catch_up(context)
@@ -223,7 +230,7 @@ async def _catch_up(context: ServiceContext) -> None:
 def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> list[BlobId]:
     """Returns the blobs that have no reference count and are not on the garbage list."""
     with context.index.snapshot() as snapshot:
-        return [blob_id for blob_id in blob_ids if removal.is_unknown(snapshot, blob_id)]
+        return removal.filter_unknown(snapshot, blob_ids)
 
 
 async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
@@ -233,7 +240,7 @@ async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobI
     """
     search = BlobUserSearch(context.index, blob_ids)
     while not search.is_complete:
-        search.scan_next()
+        await context.index.offload(search.scan_next)
         await context.tasks.sleep(0)
     for blob_id, users in search.users.items():
         _logger.error(
@@ -252,7 +259,9 @@ async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobI
     removed = 0
     for start in range(0, len(blob_ids), _BATCH_SIZE):
         # The search is slow, so its result may be outdated.
-        batch = _untracked_blobs(context, blob_ids[start : start + _BATCH_SIZE])
+        batch = await context.index.offload(
+            _untracked_blobs, context, blob_ids[start : start + _BATCH_SIZE]
+        )
         unreferenced = [blob_id for blob_id in batch if blob_id not in search.users]
         if unreferenced:
             removed += await _abandon(context, unreferenced)
@@ -265,8 +274,7 @@ async def _abandon(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
     """
     command = AbandonBlobs(new_commit_id(context), tuple(blob_ids))
     outcome = committed(await context.commits.commit(command))
-    with context.index.snapshot() as snapshot:
-        permit = removal.permit_orphans(snapshot, blob_ids, outcome.hlc)
+    permit = await context.index.query(removal.permit_orphans, blob_ids, outcome.hlc)
     await context.commits.sync()  # A power failure must not undo the state in the snapshot.
     await context.tasks.run_blocking(removal.remove, context.blobs, permit)
     return len(permit.blob_ids)
@@ -278,8 +286,7 @@ async def process_deferred_deletions(context: ServiceContext) -> int:
     Returns:
         1 if any deletions were processed, in which case more may remain. Otherwise 0.
     """
-    with context.index.snapshot() as snapshot:
-        if not snapshot.scan(Table.LEFTOVERS, b"", None, 1):
-            return 0
+    if not await context.index.look_up(scan_table, Table.LEFTOVERS, b"", None, 1):
+        return 0
     command = ClearLeftovers(new_commit_id(context))
     return int(committed(await context.commits.commit(command)).existed)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
-from rucket.ports.index import Table
+from rucket.ports.index import Table, scan_table
 from rucket.state.rows import garbage_since_hlc
 
 if TYPE_CHECKING:
@@ -32,8 +32,7 @@ async def measure_garbage(context: ServiceContext) -> tuple[int, float]:
     count, position = 0, b""
     oldest_ms = now_ms = context.clock.wall_ms()
     while True:
-        with context.index.snapshot() as snapshot:
-            rows = snapshot.scan(Table.GARBAGE, position, None, _ROWS_PER_SCAN)
+        rows = await context.index.query(scan_table, Table.GARBAGE, position, None, _ROWS_PER_SCAN)
         count += len(rows)
         oldest_ms = min([oldest_ms, *(physical_ms_of(garbage_since_hlc(row)) for _, row in rows)])
         if len(rows) < _ROWS_PER_SCAN:

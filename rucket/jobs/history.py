@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, every
-from rucket.ports.index import Table
+from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import confirmed_by_all, record_purge
@@ -106,8 +106,7 @@ async def _expire_rows(
     count = 0
     start = b""
     while True:
-        with context.index.snapshot() as snapshot:
-            rows = snapshot.scan(table, start, None, _ROWS_PER_STEP)
+        rows = await context.index.query(scan_table, table, start, None, _ROWS_PER_STEP)
         candidates = [(key, expired_hlc_of(value)) for key, value in rows]
         old = tuple(ForgottenRow(key, hlc) for key, hlc in candidates if hlc is not None)
         if old and table is Table.TOMBSTONES:
@@ -129,8 +128,9 @@ async def abort_abandoned_transfers(context: ServiceContext) -> int:
     """Aborts long-stalled transfers of large versions and returns how many were aborted."""
     cutoff_ms = context.clock.wall_ms() - _ABANDONED_AFTER_MS
     prefix = bucket_prefix(TRANSFERS_ID)
-    with context.index.snapshot() as snapshot:
-        rows = snapshot.scan(Table.UPLOADS, prefix, prefix_end(prefix), _ROWS_PER_STEP)
+    rows = await context.index.query(
+        scan_table, Table.UPLOADS, prefix, prefix_end(prefix), _ROWS_PER_STEP
+    )
     abandoned = [
         key_of_upload_row(row_key)
         for row_key, value in rows

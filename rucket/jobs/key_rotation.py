@@ -112,8 +112,7 @@ class _RotationPasses:
         started_s = context.clock.monotonic_s()
         # A corrupt row would stop the node if `apply` were the first to read it. The margin allows
         # for concurrent deletions.
-        with context.index.snapshot() as snapshot:
-            count_next_rows(snapshot, usage, 2 * ROWS_PER_STEP)
+        await context.index.query(count_next_rows, usage, 2 * ROWS_PER_STEP)
         command = CountMasterKeyUsage(new_commit_id(context), usage.uncounted_from, ROWS_PER_STEP)
         await context.commits.commit(command)
         return StepResult(context.clock.monotonic_s() - started_s)
@@ -174,8 +173,9 @@ class KeyRotation:
         """
         started_s = self._context.clock.monotonic_s()
         table = self._tables[0]
-        with self._context.index.snapshot() as snapshot:
-            read = read_rows(snapshot, table, self._position, None, ROWS_PER_STEP)
+        read = await self._context.index.query(
+            read_rows, table, self._position, None, ROWS_PER_STEP
+        )
         errors: list[Exception] = [] if read.damage is None else [read.damage]
         commands: list[Record] = []
         for key, value in read.rows:

@@ -139,14 +139,16 @@ class BucketActions:
         """Returns the name of the action, or None if the action was not performed."""
         context, bucket = self._context, self._bucket
         rules = ExaminedRules(bucket.name, self._digest, confirmation.deadline_ms)
-        with context.index.snapshot() as snapshot:
-            if not rules_hold(snapshot, rules, context.clock.wall_ms() << LOGICAL_BITS):
-                return None
-            if not isinstance(due, DueAbort) and not version_holds(
-                snapshot, bucket.bucket_id, due.key, due.examined
-            ):
-                return None
-            is_guarded = cluster_version(snapshot) >= EXPIRATIONS_VERSION
+
+        def is_still_due(snapshot: Snapshot) -> bool:
+            return rules_hold(snapshot, rules, context.clock.wall_ms() << LOGICAL_BITS) and (
+                isinstance(due, DueAbort)
+                or version_holds(snapshot, bucket.bucket_id, due.key, due.examined)
+            )
+
+        if not await context.index.look_up(is_still_due):
+            return None
+        is_guarded = context.index.read(cluster_version) >= EXPIRATIONS_VERSION
         if isinstance(due, DueExpiration):
             return await self._expire(due, rules, confirmation)
         if isinstance(due, DueTransition):
@@ -164,7 +166,8 @@ class BucketActions:
         is_newest = due.examined.newer is None
         is_lone_marker = is_newest and metadata.is_delete_marker
         adds_marker = is_newest and bool(bucket.versioning) and not is_lone_marker
-        with context.index.snapshot() as snapshot:
+
+        def check(snapshot: Snapshot) -> tuple[int, bool] | None:
             if is_lone_marker and self._may_hide_version(snapshot, due.key, confirmation):
                 return None
             # A new marker would hide a missing version, and a marker's removal would expose it.
@@ -179,6 +182,11 @@ class BucketActions:
             needs_id = adds_marker and marker_needs_id(
                 snapshot, bucket.bucket_id, due.key, bucket.versioning, metadata
             )
+            return version, needs_id
+
+        if (checked := await context.index.look_up(check)) is None:
+            return None
+        version, needs_id = checked
         expiration, condition = None, DeleteCondition()
         if version >= EXPIRATIONS_VERSION:
             marker_hlc = confirmation.hlc if adds_marker else 0

@@ -19,7 +19,8 @@ from __future__ import annotations
 
 import logging
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from rucket.jobs.compaction import referenced_blobs
 from rucket.jobs.runner import Job, paced
@@ -27,6 +28,7 @@ from rucket.jobs.throttle import Pacer
 from rucket.model.errors import (
     CorruptionError,
     DeviceUnavailableError,
+    OperatingError,
     UnknownFormatError,
 )
 from rucket.model.names import BlobId
@@ -68,6 +70,8 @@ _ROWS_PER_SNAPSHOT: Final = 100
 _CANDIDATES_MAX: Final = 1000
 _COPIES_MAX: Final = 10_000
 _BLOBS_PER_STEP: Final = 1000
+
+T = TypeVar("T")
 
 _logger = logging.getLogger(__name__)
 
@@ -207,8 +211,11 @@ class ReencodeJob:
             return 0.0
         started_s = self._context.clock.monotonic_s()
         try:
-            candidate = next(self._candidates)
-        except StopIteration:
+            found = await self._take(self._candidates, 1)
+        except OperatingError:
+            self._has_skipped = True  # The error has ended the scan early.
+            raise
+        if not found:
             self._candidates = None
             # Rows can move behind a scan, so widening continues until a scan finds nothing.
             self._is_widening = self._is_widening and (self._has_skipped or self._has_changed)
@@ -216,7 +223,7 @@ class ReencodeJob:
                 self._next_s = float("-inf")
             return 0.0
         # Pausing for as long as the step took limits the job to a 50% duty cycle.
-        if candidate is None:
+        if (candidate := found[0]) is None:
             return self._context.clock.monotonic_s() - started_s
         # If an exception interrupts the work on this extent, a later scan tries it again.
         had_skipped, self._has_skipped = self._has_skipped, True
@@ -226,6 +233,10 @@ class ReencodeJob:
             await self._reencode(candidate)
         self._has_skipped = had_skipped
         return 0.0
+
+    async def _take(self, scan: Iterator[T], count: int) -> list[T]:
+        """Returns the next items of an iterator that reads large tables."""
+        return await self._context.index.offload(lambda: list(islice(scan, count)))
 
     async def _may_rewrite(self, candidate: _Candidate) -> bool:
         if self._layout_check.is_too_wide(candidate.extent.blob_id):
@@ -248,9 +259,9 @@ class ReencodeJob:
         """
         count = 0
         blob_ids = referenced_blobs(self._context.index, self._layout_check.prefix)
-        for number, blob_id in enumerate(blob_ids, 1):
-            count += self._layout_check.is_too_wide(blob_id)
-            if number % _BLOBS_PER_STEP == 0:
+        while page := await self._take(blob_ids, _BLOBS_PER_STEP):
+            count += sum(map(self._layout_check.is_too_wide, page))
+            if len(page) == _BLOBS_PER_STEP:
                 await self._context.tasks.sleep(0)
         self._report_remaining(count)
         self._next_s = self._context.clock.monotonic_s() + self._pause_s
@@ -335,10 +346,10 @@ class ReencodeJob:
             )
             if isinstance(outcome, Committed):
                 self._has_changed = True
-                self._record_copy(candidate, existing_copy)
+                await self._record_copy(candidate, existing_copy)
                 return
             del self._copies[candidate.extent]
-        if not self._is_still_referenced(candidate):
+        if not await self._context.index.resolve(self._is_still_referenced, candidate):
             self._has_changed = True
             return
         try:
@@ -359,7 +370,7 @@ class ReencodeJob:
         self._has_changed = True
         if isinstance(outcome, Committed):
             self._observer.refitted(moved.size_bytes)
-            self._record_copy(candidate, moved)
+            await self._record_copy(candidate, moved)
 
     async def _copy(self, candidate: _Candidate) -> Extent:
         """Copies an extent and waits until the copy is redundant enough to replace the original."""
@@ -409,12 +420,11 @@ class ReencodeJob:
             shares_blobs=is_shared,
         )
 
-    def _record_copy(self, candidate: _Candidate, moved: Extent) -> None:
+    async def _record_copy(self, candidate: _Candidate, moved: Extent) -> None:
         """Records that a row now references the copy. Other rows that share the original blob reuse
         the copy.
         """
-        with self._context.index.snapshot() as snapshot:
-            is_needed = reference_count(snapshot, candidate.extent.blob_id) > 0
+        is_needed = await self._context.index.look_up(reference_count, candidate.extent.blob_id) > 0
         if not is_needed:
             self._copies.pop(candidate.extent, None)
             self._report_remaining(max(0, self._remaining_count - 1))

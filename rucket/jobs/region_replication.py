@@ -277,7 +277,7 @@ class RegionStream:
 
     async def _record_target_progress(self) -> None:
         """Records the other region's bucket replication progress, which every gateway needs."""
-        with self._ports.index.snapshot() as snapshot:
+        with self._ports.gateway.index.snapshot() as snapshot:
             recorded = replicated_to_targets(snapshot, self._ports.other.name)
         if recorded != self.replicated:
             note = StreamNote(TARGETS_KEY, msgspec.msgpack.encode(self.replicated))
@@ -289,7 +289,7 @@ class RegionStream:
         """
         # A new cluster has the oldest version only for the moments before it raises the version.
         is_behind = OLDEST_CLUSTER_VERSION < self._peer_version < IAM_VERSION
-        with self._ports.index.snapshot() as snapshot:
+        with self._ports.gateway.index.snapshot() as snapshot:
             is_behind = is_behind and supports_iam_records(snapshot)
             is_recorded = stream_note(snapshot, self.name, LACKS_IAM_KEY) is not None
         if is_behind != is_recorded:

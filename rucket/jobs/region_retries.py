@@ -95,7 +95,7 @@ class Retries:
     async def record(self) -> None:
         """Commits the skipped versions. Before finalization, sets `owed_sync` instead."""
         while page := self._skipped[:_PAGE_SIZE]:
-            with self._ports.index.snapshot() as snapshot:
+            with self._ports.gateway.index.snapshot() as snapshot:
                 has_notes = cluster_version(snapshot) >= PENDING_FROM_VERSION
                 _, applied_hlc = applied_position(snapshot)
                 new = [
@@ -164,7 +164,7 @@ class Retries:
         self._pause_s = min(2 * self._pause_s, _PAUSE_S_MAX)
 
     async def _send_page(self) -> None:
-        with self._ports.index.snapshot() as snapshot:
+        with self._ports.gateway.index.snapshot() as snapshot:
             self._page = pending_versions(snapshot, self._stream, _PAGE_SIZE, self._after)
         if len(self._page) == _PAGE_SIZE:
             self._after = self._page[-1].note_key
@@ -202,4 +202,4 @@ class Retries:
         command = NoteStream(new_commit_id(context), self._stream, None, tuple(notes))
         committed(await context.commits.commit(command))
         if self.backlog.version_count <= _PAGE_SIZE:
-            self._ports.index.read(self.measure)
+            self._ports.gateway.index.read(self.measure)

@@ -120,11 +120,14 @@ class BacklogWatch:
         entries = await self._tasks.run_blocking(
             self._log.read, self._scanned, applied, _READ_SIZE_BYTES_MAX
         )
-        with self._context.index.snapshot() as snapshot:
-            for entry in entries:
-                if self._stream.needs_sending(snapshot, entry):
-                    self._unsent_hlc = entry.hlc
-                    return
+
+        def first_unsent_hlc(snapshot: Snapshot) -> int:
+            unsent = (each.hlc for each in entries if self._stream.needs_sending(snapshot, each))
+            return next(unsent, 0)
+
+        self._unsent_hlc = await self._context.index.look_up(first_unsent_hlc)
+        if self._unsent_hlc:
+            return
         self._scanned = entries[-1].sequence_number
 
 

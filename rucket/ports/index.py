@@ -10,8 +10,9 @@ them only through the asynchronous methods of `IndexReader`.
 from __future__ import annotations
 
 import enum
+from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, ParamSpec, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, ParamSpec, Protocol, TypeVar, TypeVarTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 
 @enum.unique
@@ -154,9 +156,26 @@ class ReadSnapshot(Snapshot, Protocol):
         """
         ...
 
-    def preload(self, table: Table, keys: Iterable[bytes]) -> None:
-        """Announces lookups, so that a remote index can fetch their rows in one round trip."""
-        del table, keys
+
+class PreloadingSnapshot(ABC):
+    """A snapshot that reads many rows faster together than one at a time."""
+
+    @abstractmethod
+    def preload(self, tables: Sequence[Table], keys: Iterable[bytes]) -> None:
+        """Fetches the rows that have the given keys in any of the tables."""
+
+
+def preload(snapshot: Snapshot, tables: Sequence[Table], keys: Iterable[bytes]) -> None:
+    """Announces lookups, so that a remote index can fetch their rows in one round trip."""
+    if isinstance(snapshot, PreloadingSnapshot):
+        snapshot.preload(tables, keys)
+
+
+def scan_table(
+    snapshot: Snapshot, table: Table, start: bytes, stop: bytes | None, limit: int
+) -> list[Row]:
+    """Calls `Snapshot.scan`. Pass this function to `IndexReader.query`."""
+    return snapshot.scan(table, start, stop, limit)
 
 
 class Transaction(Snapshot, Protocol):
@@ -192,21 +211,25 @@ class IndexReader(Protocol):
         with self.snapshot() as snapshot:
             return find(snapshot)
 
-    async def look_up(self, find: Callable[[Snapshot], T]) -> T:
+    async def look_up(self, find: Callable[[Snapshot, *Ts], T], *arguments: *Ts) -> T:
         """Like `read`, for a few lookups or short scans that include large tables.
 
-        `find` runs on the event loop. It may be interrupted at any read and called again, so it
-        must have no side effects.
+        `find` may be interrupted at any read and called again, possibly in a worker thread, so it
+        must have no side effects. The call does not yield unless `find` reads a large table.
         """
-        return self.read(find)
+        return self.read(lambda snapshot: find(snapshot, *arguments))
 
-    async def query(self, find: Callable[[ReadSnapshot], T]) -> T:
+    async def resolve(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+        """Like `look_up`, for a function that opens its own snapshots of this reader."""
+        return work(*arguments, **keywords)
+
+    async def query(self, find: Callable[[ReadSnapshot, *Ts], T], *arguments: *Ts) -> T:
         """Runs `find` exactly once on a new snapshot of all tables, possibly in a worker thread."""
         with self.snapshot() as snapshot:
-            return find(snapshot)
+            return find(snapshot, *arguments)
 
     async def offload(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
-        """Calls a function that opens its own snapshots of this reader to read large tables.
+        """Like `query`, for a function that opens its own snapshots of this reader.
 
         The function may run in a worker thread, so it must not use the event loop or modify objects
         that other tasks use.

@@ -26,13 +26,11 @@ async def permit_peer_deletion(
     the references.
     """
     assert context.cluster is not None, "only nodes of a cluster have peers"
-    with context.index.snapshot() as snapshot:
-        permit = removal.permit_peer_request(snapshot, blob_ids)
+    permit = await context.index.look_up(removal.permit_peer_request, blob_ids)
     if len(permit.blob_ids) == len(blob_ids):
         return permit
     try:
         await context.tasks.within(BARRIER_S_MAX, context.cluster.read_barrier())
     except (OperatingError, TimeoutError):
         return removal.permit_peer_request(None, blob_ids)
-    with context.index.snapshot() as snapshot:
-        return removal.permit_peer_request(snapshot, blob_ids)
+    return await context.index.look_up(removal.permit_peer_request, blob_ids)

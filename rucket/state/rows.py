@@ -75,7 +75,7 @@ from rucket.model.records import (
     User,
     VersionName,
 )
-from rucket.ports.index import Table
+from rucket.ports.index import Table, preload
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -105,6 +105,7 @@ PLACEMENT = b"placement"
 JOINED_REGION_NAME = b"joined_as"
 
 _encoder = msgspec.msgpack.Encoder()
+B = TypeVar("B", bound=bytes)
 T = TypeVar("T")
 
 
@@ -462,6 +463,12 @@ def agreed_placement(snapshot: Snapshot) -> AgreedPlacement:
     """Returns the placement that the nodes have agreed on, and each node's declared placement."""
     value = snapshot.get(Table.META, PLACEMENT)
     return AgreedPlacement() if value is None else AGREED_PLACEMENT.decode(value)
+
+
+def filter_referenced(snapshot: Snapshot, blob_ids: Sequence[B]) -> list[B]:
+    """Returns the blobs that have at least one reference."""
+    preload(snapshot, [Table.BLOB_REFERENCES], blob_ids)
+    return [each for each in blob_ids if reference_count(snapshot, each)]
 
 
 def reference_count(snapshot: Snapshot, blob_id: bytes) -> int:

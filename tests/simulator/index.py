@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
+from tests.support.large_tables import check_read
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -150,6 +151,7 @@ class SimulatedSnapshot:
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         """See `Snapshot.scan`."""
         self._process.check_alive()
+        check_read(table)
         rows = self._tables[table]
         found: list[Row] = []
         for key in rows.range(start, stop):
@@ -173,11 +175,13 @@ class SimulatedSnapshot:
         """See `ReadSnapshot.scan_groups`."""
         self._process.check_alive()
         rows = self._tables[table]
+        check_read(table)
         keys = first_of_groups(list(rows.range(start, stop)), grouping)
         return [(key, rows.by_key[key].value) for key in keys[:limit]]
 
     def _find(self, table: Table, key: bytes) -> _Value | None:
         self._process.check_alive()
+        check_read(table)
         return self._tables[table].by_key.get(key)
 
 
@@ -232,6 +236,7 @@ class SimulatedTransaction(SimulatedSnapshot, Transaction):
         self._process.check_alive()
         if (table, key) in self.changes:
             return self.changes[table, key]
+        check_read(table)
         return self._tables[table].by_key.get(key)
 
 

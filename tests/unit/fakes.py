@@ -22,6 +22,7 @@ from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, raise_cluster_v
 from rucket.state.commands import RaiseClusterVersion, encode_command
 from rucket.state.outcomes import RecentOutcomes
 from tests.simulator.index import first_of_groups
+from tests.support.large_tables import check_read
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -133,15 +134,18 @@ class FakeIndex(Index, Transaction):
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
+        check_read(table)
         row = self._rows[table].get(key)
         return None if row is None else row[0]
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         """See `Snapshot.get_with_attachment`."""
+        check_read(table)
         return self._rows[table].get(key)
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         """See `Snapshot.scan`."""
+        check_read(table)
         keys = self._keys[table]
         first = bisect_left(keys, start)
         last = len(keys) if stop is None else max(first, bisect_left(keys, stop))

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.placement import GROUP_COUNT, group_of
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
-from rucket.state.rows import reference_count
+from rucket.state.rows import filter_referenced
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def referenced_among(index: IndexReader, blob_ids: Iterable[BlobId]) -> list[Blo
     This call blocks.
     """
     with index.snapshot() as snapshot:
-        return [each for each in blob_ids if reference_count(snapshot, each)]
+        return filter_referenced(snapshot, list(blob_ids))
 
 
 def references_in_group(

@@ -45,8 +45,7 @@ async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] 
     Raises:
         TargetUnavailableError: The target is currently unavailable.
     """
-    with sender.context.index.snapshot() as snapshot:
-        source = sender.find_source(snapshot, change)
+    source = await sender.context.index.look_up(sender.find_source, change)
     if source is None:
         return None
     bucket, metadata, destinations = source
@@ -150,11 +149,13 @@ class Batch:
         Changes are sent in order, so every change up to the target's newest version has arrived.
         """
         sender, new_versions = self._sender, {}
-        with sender.context.index.snapshot() as snapshot:
-            for change in changes:
-                source = None if change.changed else sender.find_source(snapshot, change)
-                if source is not None and not source.metadata.is_delete_marker:
-                    new_versions[change.sequence_number] = source
+        created = [change for change in changes if not change.changed]
+        sources = await sender.context.index.look_up(
+            lambda snapshot: [sender.find_source(snapshot, change) for change in created]
+        )
+        for change, source in zip(created, sources, strict=True):
+            if source is not None and not source.metadata.is_delete_marker:
+                new_versions[change.sequence_number] = source
         destinations = {
             destination for source in new_versions.values() for destination in source.destinations
         }
@@ -197,7 +198,7 @@ class Batch:
             self._failure_counts[number] = self._failure_counts.get(number, 0) + 1
             if self._failure_counts[number] < _FAILURES_MAX:
                 raise
-            return self._failure_notes(change, str(error))
+            return await self._failure_notes(change, str(error))
 
     def _corruption_notes(self, change: LoggedChange, reason: str) -> list[StreamNote]:
         """Records a failure for every destination, because the version's row may be unreadable."""
@@ -217,13 +218,12 @@ class Batch:
             for name in sorted({span.rule.destination.parsed_bucket.bucket for span in spans})
         ]
 
-    def _failure_notes(self, change: LoggedChange, reason: str) -> list[StreamNote]:
+    async def _failure_notes(self, change: LoggedChange, reason: str) -> list[StreamNote]:
         """Returns the failure records for a version that has repeatedly failed to replicate.
 
         Recording the failure lets replication skip this version and continue with later changes.
         """
-        with self._sender.context.index.snapshot() as snapshot:
-            found = self._sender.find_source(snapshot, change)
+        found = await self._sender.context.index.look_up(self._sender.find_source, change)
         if found is None:
             return []
         source = SourceVersion(found.bucket, change.key, found.metadata, changed=change.changed)

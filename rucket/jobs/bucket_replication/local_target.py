@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
     from rucket.service.context import ServiceContext
+    from rucket.state.object_versions import Version
 
 _ATTEMPTS_MAX = 5
 
@@ -86,6 +87,13 @@ class LocalTarget:
                     return
             raise ConditionalRequestConflict
 
+    def _find_target(
+        self, snapshot: Snapshot, source: SourceVersion, destination: DestinationBucket, action: str
+    ) -> tuple[BucketInfo, Version | None]:
+        """Authorizes an action, and returns the destination bucket and the key's newest version."""
+        bucket = _destination_bucket(self._context, snapshot, source, destination, action)
+        return bucket, find_version(snapshot, bucket.bucket_id, source.key, None)
+
     async def _put(
         self, source: SourceVersion, destination: DestinationBucket, rule: ReplicationRule
     ) -> bool:
@@ -93,15 +101,13 @@ class LocalTarget:
         needed.
         """
         context, key = self._context, source.key
-        with context.index.snapshot() as snapshot:
-            bucket_id, name = source.bucket.bucket_id, name_of(source.metadata)
-            found = find_version(snapshot, bucket_id, key, name)
-            if found is None:
-                return True  # The version and its data have been permanently deleted.
-            target_bucket = _destination_bucket(
-                context, snapshot, source, destination, "s3:ReplicateObject"
-            )
-            newest = find_version(snapshot, target_bucket.bucket_id, key, None)
+        bucket_id, name = source.bucket.bucket_id, name_of(source.metadata)
+        found = await context.index.look_up(find_version, bucket_id, key, name)
+        if found is None:
+            return True  # The version and its data have been permanently deleted.
+        target_bucket, newest = await context.index.look_up(
+            self._find_target, source, destination, "s3:ReplicateObject"
+        )
         origin = _origin(source)
         if newest is not None and newest[0].replication_status == origin:
             replica, current_class = name_of(newest[0]), newest[0].storage_class
@@ -175,11 +181,9 @@ class LocalTarget:
     ) -> None:
         """See `ReplicaTarget.put_delete_marker`."""
         with _translate_errors():
-            with self._context.index.snapshot() as snapshot:
-                target_bucket = _destination_bucket(
-                    self._context, snapshot, source, destination, "s3:ReplicateDelete"
-                )
-                newest = find_version(snapshot, target_bucket.bucket_id, source.key, None)
+            target_bucket, newest = await self._context.index.look_up(
+                self._find_target, source, destination, "s3:ReplicateDelete"
+            )
             if newest is not None and newest[0].is_delete_marker:
                 return
             deletion = Deletion(
@@ -216,9 +220,13 @@ class LocalTarget:
         self, sources: Sequence[SourceVersion], destination: DestinationBucket
     ) -> SourceVersion | None:
         """See `ReplicaTarget.newest_of`."""
-        with _translate_errors(), self._context.index.snapshot() as snapshot:
+
+        def find(snapshot: Snapshot) -> Version | None:
             target_bucket = existing_bucket(snapshot, destination.bucket)
-            newest = find_version(snapshot, target_bucket.bucket_id, sources[0].key, None)
+            return find_version(snapshot, target_bucket.bucket_id, sources[0].key, None)
+
+        with _translate_errors():
+            newest = await self._context.index.look_up(find)
         origin = None if newest is None else newest[0].replication_status
         return next((source for source in sources if _origin(source) == origin), None)
 

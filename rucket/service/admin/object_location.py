@@ -15,7 +15,9 @@ from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import LocatedBlob
+    from rucket.ports.index import Snapshot
     from rucket.service.context import GatewayContext
+    from rucket.state.object_versions import Version
 
 LOCATED_MAX: Final = 100
 """The maximum number of blobs to locate. Locating a blob requires a query to every node."""
@@ -49,11 +51,14 @@ async def locate_object(
     """
     _, repair_backlog = cluster_of(context)
     wanted = await look_up_version(context, bucket_name, key, version_id)
-    with context.index.snapshot() as snapshot:
+
+    def find(snapshot: Snapshot) -> Version | None:
         bucket = find_bucket(snapshot, bucket_name)
         if bucket is None:
             raise NoSuchBucket(BucketName=bucket_name)
-        found = find_version(snapshot, bucket.bucket_id, key, wanted)
+        return find_version(snapshot, bucket.bucket_id, key, wanted)
+
+    found = await context.index.look_up(find)
     if found is None or (wanted is None and found[0].is_delete_marker):
         raise NoSuchKey(Key=key) if wanted is None else NoSuchVersion(Key=key)
     metadata, content = found

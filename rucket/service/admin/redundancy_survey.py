@@ -14,10 +14,10 @@ import msgspec
 
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
-from rucket.ports.index import Table
+from rucket.ports.index import Table, scan_table
 from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.inspection.blob_users import BlobUser, BlobUserSearch
-from rucket.state.rows import applied_position, cluster_nodes, reference_count
+from rucket.state.rows import applied_position, cluster_nodes, filter_referenced
 from rucket.state.rules.abandoned_blobs import COMMANDS_WITH_NEW_BLOBS
 
 if TYPE_CHECKING:
@@ -105,8 +105,9 @@ async def survey(
     findings: list[BlobRedundancy] = []
     checked_count, position = 0, start
     while len(findings) < finding_count_max:
-        with context.index.snapshot() as snapshot:
-            rows = snapshot.scan(Table.BLOB_REFERENCES, position, None, _BLOBS_PER_BATCH)
+        rows = await context.index.query(
+            scan_table, Table.BLOB_REFERENCES, position, None, _BLOBS_PER_BATCH
+        )
         if not rows:
             return Survey(tuple(findings), checked_count, None)
         findings += await _lasting_findings(context, [key for key, _ in rows], is_finding, excluded)
@@ -139,8 +140,7 @@ async def survey_new_blobs(
             entries = await context.tasks.run_blocking(log.read, after, last, _LOG_READ_BYTES)
             after = entries[-1].sequence_number
             added = sorted({each.blob_id for entry in entries for each in _new_extents(entry)})
-            with context.index.snapshot() as snapshot:
-                blob_ids = [each for each in added if reference_count(snapshot, each)]
+            blob_ids = await context.index.query(filter_referenced, added)
             for start in range(0, len(blob_ids), _BLOBS_PER_BATCH):
                 batch = blob_ids[start : start + _BLOBS_PER_BATCH]
                 checked_count += len(batch)
@@ -189,8 +189,8 @@ async def _examine(
     if not found:
         return []
     await context.cluster.read_barrier()  # A blob may have been deleted and collected meanwhile.
-    with context.index.snapshot() as snapshot:
-        return [each for each in found if reference_count(snapshot, each.blob_id)]
+    referenced = set(await context.index.query(filter_referenced, [each.blob_id for each in found]))
+    return [each for each in found if each.blob_id in referenced]
 
 
 async def affected_objects(
@@ -204,7 +204,7 @@ async def affected_objects(
         return []
     search = BlobUserSearch(context.index, [BlobId(blob.blob_id) for blob in blobs], None)
     while not search.is_complete:
-        search.scan_next()
+        await context.index.offload(search.scan_next)
         await context.tasks.sleep(0)
     weakest: dict[BlobUser, BlobRedundancy] = {}
     for blob in sorted(blobs, key=lambda each: each.remaining_count - each.required_count):

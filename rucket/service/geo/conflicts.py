@@ -23,7 +23,10 @@ from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.tombstones import conflicts_of, decode_history_key, find_conflict, history_key
 
 if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, Conflict
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.state.object_versions import Version
 
 CONFLICTS_PER_PAGE: Final = 1000
 _ID_SIZE_BYTES: Final = 8 + ID_SIZE_BYTES
@@ -130,7 +133,8 @@ async def restore_conflict(
     if len(packed) < _ID_SIZE_BYTES:
         raise InvalidArgument("The conflict ID is not valid. Use an ID from the list of conflicts.")
     name = VersionName(int.from_bytes(packed[:8]), packed[8:])
-    with context.index.snapshot() as snapshot:
+
+    def find(snapshot: Snapshot) -> tuple[BucketInfo, Conflict | None, Version | None]:
         bucket = existing_bucket(snapshot, bucket_name)
         conflict = find_conflict(snapshot, bucket_name, key, name)
         found = None
@@ -138,6 +142,9 @@ async def restore_conflict(
             found = conflict.metadata, conflict.content
             if not conflict.is_hidden:
                 found = find_version(snapshot, bucket.bucket_id, key, name)
+        return bucket, conflict, found
+
+    bucket, conflict, found = await context.index.look_up(find)
     if conflict is None or found is None:
         raise NoSuchVersion(Key=key)
     metadata, content = found

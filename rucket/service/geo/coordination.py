@@ -189,8 +189,9 @@ class RegionCoordinator(Commits):
         context, refs = self._context, refs_of(command)
         if isinstance(command, PutObject | CompleteMultipartUpload):
             name = VersionName(outcome.hlc, outcome.version_id)
-            with context.index.snapshot() as snapshot:
-                has_arrived = find_version(snapshot, bucket.bucket_id, command.key, name)
+            has_arrived = await context.index.look_up(
+                find_version, bucket.bucket_id, command.key, name
+            )
             refs = [] if has_arrived else [*refs, ObjectRef(command.key, name)]
         if refs:
             await self.keys.pull(home, bucket.name, refs, waits_for_large=True)

@@ -121,7 +121,7 @@ class GlobalWrites:
             if Result.WANTED not in results:  # Otherwise, a version vanished during its transfer.
                 if not results <= accepted:
                     return False
-                changes = self._remaining(bucket, changes, batch)
+                changes = await self._index.resolve(self._remaining, bucket, changes, batch)
                 if not changes:
                     return True
             batch = await self._encode(changes)

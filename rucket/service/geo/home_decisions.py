@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite
     from rucket.model.records import Record
     from rucket.model.region_messages import SentVersion
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.key_sync import KeySync
     from rucket.service.geo.peers import Peer
@@ -169,11 +170,15 @@ class HomeRegionWrites:
         so a repeated request gets the same response.
         """
         context, object_ref = self._context, (command.bucket_id, command.key)
-        with context.index.snapshot() as snapshot:
+
+        def find(snapshot: Snapshot) -> tuple[bool, Record | None]:
             is_repeated = find_completed_upload(snapshot, command.upload_id) is not None
             refusal = write_refusal(
                 command.condition, find_object(snapshot, *object_ref), command.key
             )
+            return is_repeated, refusal
+
+        is_repeated, refusal = await context.index.look_up(find)
         if is_repeated:
             return await self._commit_and_confirm(command)
         if refusal is not None:
@@ -182,11 +187,10 @@ class HomeRegionWrites:
         for upload_id in (command.upload_id, new_commit_id(context)):
             upload = MultipartUpload(upload_id, 0, command.metadata.owner_id, command.metadata)
             await context.commits.commit(CreateMultipartUpload(upload_id, *object_ref, upload))
-            with context.index.snapshot() as snapshot:
-                if find_upload(snapshot, *object_ref, upload_id) is not None:
-                    break
-                if find_completed_upload(snapshot, upload_id) is not None:
-                    break
+            if await context.index.look_up(find_upload, *object_ref, upload_id) is not None:
+                break
+            if await context.index.look_up(find_completed_upload, upload_id) is not None:
+                break
         command = msgspec.structs.replace(command, upload_id=upload_id)
         outcome = await self._commit_and_confirm(command)
         if not isinstance(outcome, Committed):

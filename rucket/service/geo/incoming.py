@@ -13,6 +13,7 @@ the sender retries.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -161,8 +162,9 @@ class IncomingChanges:
             return True
         if context.cluster is not None:
             await context.cluster.read_barrier()
-        with context.index.snapshot() as snapshot:
-            found = [find_local_rename(snapshot, batch, each) for each in versions]
+        found = await context.index.query(
+            lambda snapshot: [find_local_rename(snapshot, batch, each) for each in versions]
+        )
         waiting = [each for each in found if each is not None]
         if any(self._is_ahead(_timestamp_ms(batch, each.sent)) for each in waiting):
             return False
@@ -178,8 +180,7 @@ class IncomingChanges:
             destination = rename.command.bucket_name, rename.sent.key
             if destination in tombstones and destination not in sources:
                 await self._apply_change(batch, tombstones[destination])
-            with context.index.snapshot() as snapshot:
-                current = find_local_rename(snapshot, batch, rename.sent)
+            current = await context.index.look_up(find_local_rename, batch, rename.sent)
             if current is not None:
                 command = msgspec.structs.replace(current.command, commit_id=self._new_id())
                 if await self._commit(command) is None:
@@ -242,8 +243,9 @@ class IncomingChanges:
         for index, state in enumerate(batch.buckets):
             if index in deferred:
                 continue
-            with self._context.index.snapshot() as snapshot:
-                has_changes = is_merge_needed(snapshot, state, is_needed=False)
+            has_changes = await self._context.index.look_up(
+                partial(is_merge_needed, is_needed=False), state
+            )
             if not has_changes:
                 continue
             command = MergeBucket(self._new_id(), state)
@@ -337,7 +339,9 @@ class IncomingChanges:
         transfer.
         """
         name = upload_name(sent.metadata)
-        for upload in self._context.index.read(lambda snapshot: transfers_of(snapshot, name)):
+        for upload in await self._context.index.look_up(
+            lambda snapshot: transfers_of(snapshot, name)
+        ):
             command = AbortMultipartUpload(self._new_id(), TRANSFERS_ID, name, upload.upload_id)
             await self._context.commits.commit(command)
 
@@ -354,7 +358,9 @@ class IncomingChanges:
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
 
     async def _apply_version(self, state: BucketState, sent: SentVersion) -> Result:
-        target = self._context.index.read(lambda snapshot: _target_of(snapshot, state, sent))
+        target = await self._context.index.look_up(
+            lambda snapshot: _target_of(snapshot, state, sent)
+        )
         if isinstance(target, Result):
             return target
         bucket_id, need = target
@@ -397,7 +403,9 @@ class IncomingChanges:
     ) -> Result:
         """Restores a bucket with a separate command, as older cluster versions require."""
         index = self._context.index
-        if index.read(lambda rows: revives_bucket(rows, state, command.key, command.metadata)):
+        if await index.look_up(
+            lambda rows: revives_bucket(rows, state, command.key, command.metadata)
+        ):
             await self._commit(MergeBucket(self._new_id(), state, is_needed=True))
         bucket = index.read(lambda rows: find_bucket(rows, state.name))
         if bucket is None or state.bucket is None or bucket.owner_id != state.bucket.owner_id:
@@ -468,16 +476,19 @@ class IncomingChanges:
         name = upload_name(sent.metadata)
         extents: list[Extent] = []
         streams: list[Stream] = []
-        with self._context.index.snapshot() as snapshot:
-            upload = find_upload(snapshot, TRANSFERS_ID, name, sent.upload_id)
-            if upload is None:
-                return None
+
+        def find(snapshot: Snapshot) -> MultipartUpload | None:
             for row_key, value in all_rows(snapshot, Table.PARTS, sent.upload_id):
                 part = PART.decode(value)
                 row = snapshot.get_with_attachment(Table.PARTS, row_key)
                 assert row is not None, "the row was listed in this snapshot"
-                extents += CONTENT.decode(row[1]).extents
+                extents.extend(CONTENT.decode(row[1]).extents)
                 streams.append(Stream(part.stream_id, part.size_bytes))
+            return find_upload(snapshot, TRANSFERS_ID, name, sent.upload_id)
+
+        upload = await self._context.index.query(find)
+        if upload is None:
+            return None
         metadata = self.with_local_key(sent)
         if upload.template.encryption is not None:  # The pieces were encrypted on arrival.
             metadata = msgspec.structs.replace(

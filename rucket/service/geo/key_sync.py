@@ -99,7 +99,7 @@ class KeySync:
             OperatingError: the region is unreachable, or did not merge everything in time.
         """
         self._check_joined()
-        changes = self._changes(bucket_name, refs, state_of)
+        changes = await self._context.index.resolve(self._changes, bucket_name, refs, state_of)
 
         async def send(peer: Peer) -> bool:
             # The peer usually has most versions, so the first pass carries no data.
@@ -169,10 +169,12 @@ class KeySync:
         clock = self._context.clock
         started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
         settled: set[ObjectRef] = set()
-        missing = self._unsettled(bucket_name, refs, settled)
+        missing = await self._context.index.resolve(self._unsettled, bucket_name, refs, settled)
         wanted: tuple[ObjectRef, ...] = ()
         while True:
-            encoded = await self._encode(self._changes(bucket_name, refs, removals_of))
+            encoded = await self._encode(
+                await self._context.index.resolve(self._changes, bucket_name, refs, removals_of)
+            )
             request = KeyRequest(encoded.batch, bucket_name, tuple(missing), with_data, wanted)
             reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
             if reply is None:
@@ -185,7 +187,9 @@ class KeySync:
             if is_merged:
                 settled.update(missing[: reply.object_count], _versions_in(reply.batch))
                 # A tombstone can uncover an older version, which the peer may have deleted too.
-                missing = self._unsettled(bucket_name, refs, settled)
+                missing = await self._context.index.resolve(
+                    self._unsettled, bucket_name, refs, settled
+                )
                 if not missing:
                     return reply
             extra_s = sum(sizes) / _SLOW_LINK_BYTES_PER_S if waits_for_large else 0.0
@@ -221,14 +225,18 @@ class KeySync:
         results = tuple(result for _, result in await self._merge(request.batch))
         changes: list[Change] = []
         ends = []
-        with context.index.snapshot() as snapshot:
+
+        def find(snapshot: Snapshot) -> BucketInfo | None:
             bucket = find_bucket(snapshot, request.bucket_name)
             if bucket is not None:
                 changes.append(BucketChange(bucket.name))
             for ref in request.objects:
-                changes += [] if bucket is None else state_of(snapshot, bucket, ref)
+                changes.extend([] if bucket is None else state_of(snapshot, bucket, ref))
                 ends.append(len(changes))
-        self._start_relays(request)
+            return bucket
+
+        bucket = await context.index.query(find)
+        await self._start_relays(request)
         encoded = await self._encode(changes, with_data=request.with_data)
         # A version without a message was replaced or is unreadable, so its key must be read again.
         sent = set(encoded.sources)
@@ -241,12 +249,14 @@ class KeySync:
         home = "" if bucket is None else home_of(context.settings, bucket)
         return KeyReply(results, encoded.batch, sum(end <= covered for end in ends), home)
 
-    def _start_relays(self, request: KeyRequest) -> None:
+    async def _start_relays(self, request: KeyRequest) -> None:
         """Start relaying the requested versions. The peer repeats its request until they arrive."""
         peer = self.peers.get(request.batch.region)
         if peer is None or not request.wanted:
             return
-        for change in self._changes(request.bucket_name, request.wanted, state_of):
+        for change in await self._context.index.resolve(
+            self._changes, request.bucket_name, request.wanted, state_of
+        ):
             is_new = isinstance(change, VersionChange) and (peer.name, change) not in self._relays
             if is_new and len(self._relays) < _RELAYS_MAX:
                 self._relays.add((peer.name, change))
@@ -268,9 +278,8 @@ class KeySync:
         Returns:
             False if another region has the object and it did not arrive in time.
         """
-        with self._context.index.snapshot() as snapshot:
-            if find_version(snapshot, bucket.bucket_id, ref.key, ref.version) is not None:
-                return True
+        if await self._context.index.look_up(find_version, bucket.bucket_id, ref.key, ref.version):
+            return True
         peers, placement = list(self.peers.values()), placement_of(bucket)
         if ref.version is not None or placement.reads == "Any":
             needed = len(peers)
@@ -370,10 +379,11 @@ class KeySync:
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
         """Merge a batch. Changes that need no retry are reported as TAKEN."""
-        with self._context.index.snapshot() as snapshot:
-            new = [
+        new = await self._context.index.look_up(
+            lambda snapshot: [
                 index for index, each in enumerate(batch.changes) if not _is_known(snapshot, each)
             ]
+        )
         changes = tuple(batch.changes[index] for index in new)
         response = await self._incoming.apply(msgspec.structs.replace(batch, changes=changes))
         results = [Result.TAKEN] * len(batch.changes)

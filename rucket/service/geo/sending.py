@@ -111,7 +111,7 @@ async def send_in_pieces(
             if index is None:
                 current = await tasks.run_blocking(outgoing.reread, change)
             else:
-                current = current_content(index, change)
+                current = await index.resolve(current_content, index, change)
             if current is None:
                 raise FileNotFoundError(sent.key) from error
             if current == content or move_count == MOVES_MAX:

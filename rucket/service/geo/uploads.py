@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.region_messages import UploadRequest
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.s3.ingest import Digest, Hasher
 
@@ -32,12 +33,17 @@ if TYPE_CHECKING:
 async def open_upload(context: ServiceContext, request: UploadRequest) -> UploadState:
     """Opens or resumes the transfer of a version, and reports which pieces have already arrived."""
     name = upload_name(request.metadata)
-    with context.index.snapshot() as snapshot:
+
+    def find_started(snapshot: Snapshot) -> UploadState | None:
         for started in transfers_of(snapshot, name):
             if started.initiator_id == request.sender:
                 parts = all_rows(snapshot, Table.PARTS, started.upload_id)
                 numbers = tuple(part_number_of_row(key) for key, _ in parts)
                 return UploadState(started.upload_id, numbers)
+        return None
+
+    if (state := await context.index.query(find_started)) is not None:
+        return state
     is_sealed = request.metadata.encryption is None and context.encryption.is_enabled
     template = ObjectMetadata(
         b"",
@@ -70,7 +76,7 @@ async def store_piece(
     context: ServiceContext, name: str, upload_id: bytes, number: int, data: bytes
 ) -> bool:
     """Durably stores a piece. Returns False if the transfer has ended."""
-    upload = context.index.read(
+    upload = await context.index.look_up(
         lambda snapshot: find_upload(snapshot, TRANSFERS_ID, name, upload_id)
     )
     if upload is None:

@@ -48,8 +48,7 @@ async def move_to_class(
     """
     version_ref = bucket.bucket_id, key, version
     with context.readers.begin():
-        with context.index.snapshot() as snapshot:
-            found = find_version(snapshot, *version_ref)
+        found = await context.index.look_up(find_version, *version_ref)
         if found is None or found[0].is_delete_marker:
             raise ConditionalRequestConflict
         metadata, content = found
@@ -63,7 +62,9 @@ async def move_to_class(
             except BaseException as error:
                 await discard(context, Content(extents=tuple(uncommitted)))
                 if isinstance(error, FileNotFoundError):
-                    _raise_for_missing_blob(context, version_ref, content, error)
+                    await context.index.resolve(
+                        _raise_for_missing_blob, context, version_ref, content, error
+                    )
                 raise
             uncommitted.append(extents[number])
             if context.clock.monotonic_s() - committed_s >= UNCOMMITTED_S_MAX:

@@ -138,10 +138,11 @@ async def copy_object(
     with context.readers.begin():
         await prefetch(context, find_source)
         for _ in range(COPY_ATTEMPTS_MAX):
-            with context.index.snapshot() as snapshot:
-                source, content = find_source(snapshot)
+            source, content = await context.index.look_up(find_source)
             plan = plan_copy(source)
-            check_object_fits(context, bucket, key, condition, source.size_bytes)
+            await context.index.resolve(
+                check_object_fits, context, bucket, key, condition, source.size_bytes
+            )
             await reader.encryption.load_key(source.encryption, context.tasks)
             copied = await _copy_content(reader, source, content, plan)
             if copied is None:
@@ -269,12 +270,19 @@ async def copy_part(
     with context.readers.begin():
         await prefetch(context, find_source)
         for _ in range(COPY_ATTEMPTS_MAX):
-            with context.index.snapshot() as snapshot:
-                source, content = find_source(snapshot)
-                template = pending_upload(snapshot, plan.name).template
+            (source, content), template = await context.index.look_up(
+                lambda rows: (find_source(rows), pending_upload(rows, plan.name).template)
+            )
             span = plan.select(source)
             name = plan.name
-            check_part_fits(context, name.bucket, name.upload_id, plan.part_number, span.size_bytes)
+            await context.index.resolve(
+                check_part_fits,
+                context,
+                name.bucket,
+                name.upload_id,
+                plan.part_number,
+                span.size_bytes,
+            )
             for record in (source.encryption, template.encryption):
                 await reader.encryption.load_key(record, context.tasks)
             copied = await _copy_part_content(reader, (source, content), span, plan, template)

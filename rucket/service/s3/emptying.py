@@ -73,7 +73,7 @@ async def empty_step(
             continue
         try:
             deletion = authorize(entry, _deletion_of(selection, entry))
-            _check_keeps_older_versions(context, selection, entry)
+            await context.index.resolve(_check_keeps_older_versions, context, selection, entry)
             allowed.append((entry, deletion))
         except S3Error as error:
             outcomes.append((entry, error))

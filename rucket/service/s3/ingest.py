@@ -280,8 +280,7 @@ async def discard(context: ServiceContext, content: Content) -> None:
 
 
 async def _discard(context: ServiceContext, blob_ids: Sequence[BlobId]) -> None:
-    with context.index.snapshot() as snapshot:
-        permit = removal.permit_uncommitted(snapshot, blob_ids)
+    permit = await context.index.look_up(removal.permit_uncommitted, blob_ids)
     for device, part in permit.by_device(context.blobs.device_of).items():
         await _await_removal(
             context.tasks.run_cacheable_on_device(device, removal.remove, context.blobs, part)

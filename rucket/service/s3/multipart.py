@@ -203,9 +203,10 @@ async def put_part(
         S3Error: The body does not match its checksum or size.
         OperatingError: The write failed or has an unknown outcome (`CommitUnknownError`).
     """
-    with context.index.snapshot() as snapshot:
-        template = pending_upload(snapshot, name).template
-    check_part_fits(context, name.bucket, name.upload_id, part_number, payload.size_bytes or 0)
+    template = (await context.index.look_up(pending_upload, name)).template
+    await context.index.resolve(
+        check_part_fits, context, name.bucket, name.upload_id, part_number, payload.size_bytes or 0
+    )
     encryption = encryption or context.encryption
     await encryption.load_key(template.encryption, context.tasks)
     stream_id, sealer = encryption.new_part(template.encryption, context.random)
@@ -273,12 +274,15 @@ async def complete_upload(
     parts_digest = _digest(requested)
     requested = _deduplicate_parts(requested)
     for _ in range(COMPLETE_ATTEMPTS_MAX):
-        with context.index.snapshot() as snapshot:
-            upload = find_upload(snapshot, name.bucket.bucket_id, name.key, name.upload_id)
-            if upload is None:
-                return _previous_completion(snapshot, name, parts_digest)
+        upload = await context.index.look_up(
+            find_upload, name.bucket.bucket_id, name.key, name.upload_id
+        )
+        if upload is None:
+            return await context.index.look_up(_previous_completion, name, parts_digest)
         origin = upload.template.replication_status
-        existing = find_existing_replica(context, name.bucket, name.key, origin)
+        existing = await context.index.resolve(
+            find_existing_replica, context, name.bucket, name.key, origin
+        )
         if existing is not None:
             await abort_upload(context, name)
             return existing
@@ -288,7 +292,7 @@ async def complete_upload(
         try:
             found = await _find_parts(context, name, requested, upload)
         except InvalidPart:
-            if context.index.read(partial(_is_pending, name)):
+            if await context.index.look_up(partial(_is_pending, name)):
                 raise
             continue  # The upload has just ended, which removed its parts.
         parts = _summarize_parts(requested, [part for part, _ in found])

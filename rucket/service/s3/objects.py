@@ -153,12 +153,12 @@ async def put_object(
     record, sealer = encryption.new_object(context.random)
     if QUOTA in bucket.configurations and payload.size_bytes is None:
         check = partial(check_object_fits, context, bucket, key, condition)
-        payload = QuotaCheckedPayload(payload, check)
+        payload = QuotaCheckedPayload(payload, lambda size: context.index.resolve(check, size))
     ingested = await ingest(context, payload, metadata.storage_class, sealer=sealer)
     checksum = payload.checksum()
     has_replica_origin = bool(metadata.replication_status.regions)
     if has_replica_origin:
-        newest = _newest_version(context, bucket, key)
+        newest = await context.index.resolve(_newest_version, context, bucket, key)
         existing = _matching_replica(bucket, newest, metadata.replication_status)
         if existing is not None:
             await discard(context, ingested.content)
@@ -221,6 +221,8 @@ def find_existing_replica(
     context: ServiceContext, bucket: BucketInfo, key: str, origin: ReplicationStatus
 ) -> StoredObject | None:
     """Returns the newest version if an earlier attempt already replicated it from `origin`."""
+    if not origin.regions:
+        return None
     return _matching_replica(bucket, _newest_version(context, bucket, key), origin)
 
 
@@ -263,8 +265,8 @@ async def open_object(
     is retried. If the new snapshot references the same blob, the data is lost.
 
     Args:
-        find: Looks up the object for `IndexReader.read`. Raises if the object is missing or access
-            is denied.
+        find: Looks up the object for `IndexReader.look_up`. Raises if the object is missing or
+            access is denied.
         select: Called with the object's metadata, possibly more than once.
         encryption: The request's encryption, or None for the server default.
 
@@ -296,7 +298,7 @@ async def _open_object(
 ) -> OpenObject:
     missing_blob_ids: set[bytes] = set()
     while True:
-        metadata, content = context.index.read(find)
+        metadata, content = await context.index.look_up(find)
         span = select(metadata)
         if span is None:
             return OpenObject(metadata, None, b"")
@@ -370,7 +372,7 @@ async def replicate_delete_marker(
             request.
         S3Error, OperatingError: See `delete_object`.
     """
-    newest = _newest_version(context, bucket, deletion.key)
+    newest = await context.index.resolve(_newest_version, context, bucket, deletion.key)
     if newest is not None and newest.is_delete_marker:
         return DeletedObject(version_id_of(newest), is_delete_marker=True)
     if newest is not None:

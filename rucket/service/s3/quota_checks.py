@@ -16,7 +16,7 @@ from rucket.state.rows import find_object, find_statistics
 from rucket.state.rules.object_rules import write_refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.model.records import BucketInfo, Checksum
     from rucket.service.context import ServiceContext
@@ -77,7 +77,9 @@ class QuotaCheckedPayload:
         check: Receives the number of bytes that were read so far, and raises `QuotaExceeded`.
     """
 
-    def __init__(self, payload: ChecksummedPayload, check: Callable[[int], None]) -> None:
+    def __init__(
+        self, payload: ChecksummedPayload, check: Callable[[int], Awaitable[None] | None]
+    ) -> None:
         self._payload = payload
         self._check = check
         self._read_bytes = 0
@@ -99,7 +101,8 @@ class QuotaCheckedPayload:
         self._read_bytes += len(piece)
         if self._read_bytes >= self._next_check_bytes:
             self._next_check_bytes = self._read_bytes + _BYTES_BETWEEN_CHECKS
-            self._check(self._read_bytes)
+            if (checking := self._check(self._read_bytes)) is not None:
+                await checking
         return piece
 
     def hashers(self) -> Sequence[Hasher]:

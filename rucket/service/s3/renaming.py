@@ -64,7 +64,9 @@ async def rename_object(
     """
     for attempt in range(ATTEMPTS_MAX):
         is_repeatable = bool(token) and attempt == 0
-        bucket, source, replaced = context.index.read(partial(_run_lookup, lookup, is_repeatable))
+        bucket, source, replaced = await context.index.look_up(
+            partial(_run_lookup, lookup, is_repeatable)
+        )
         if bucket.versioning:
             raise InvalidBucketState(
                 "Objects can be renamed only in buckets that have never had versioning enabled. "

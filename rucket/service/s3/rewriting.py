@@ -74,8 +74,9 @@ async def rewrite(
     """
     with context.readers.begin():
         for _ in range(ATTEMPTS_MAX):
-            with context.index.snapshot() as snapshot:
-                command = _command(context, snapshot, requester, key, plan(snapshot))
+            command = await context.index.look_up(
+                lambda snapshot: _command(context, snapshot, requester, key, plan(snapshot))
+            )
             try:
                 outcome = committed_or_conflicted(await context.commits.commit(command))
             except (PreconditionFailed, NoSuchKey) as error:

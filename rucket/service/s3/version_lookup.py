@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from rucket.model.imports import IMPORT
 from rucket.model.version_ids import parse_version_id
-from rucket.service.index_prefetch import read_index
 from rucket.state.rows import find_bucket
 from rucket.state.version_aliases import resolve_version_id
 
@@ -28,4 +27,4 @@ async def look_up_version(
     bucket = context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
     if bucket is None or IMPORT not in bucket.configurations:
         return parse_version_id(text)
-    return await read_index(context, lambda rows: resolve_version_id(rows, bucket, key, text))
+    return await context.index.look_up(resolve_version_id, bucket, key, text)

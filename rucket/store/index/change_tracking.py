@@ -37,6 +37,8 @@ class ChangeTrackingIndex:
         self._row_versions = row_versions
         self.snapshot = index.snapshot
         self.read = index.read
+        self.look_up, self.resolve = index.look_up, index.resolve
+        self.query, self.offload = index.query, index.offload
         self.disk_usage = index.disk_usage
         self.sync = index.sync
         self.close = index.close

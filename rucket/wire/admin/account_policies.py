@@ -86,7 +86,11 @@ class AccountPolicies:
             payload.user = self._authorize_user(request, payload.user)
         # The result would otherwise reveal whether the object exists.
         reads_object = is_permitted(request, bucket, "s3:ListBucket")
-        return json_response(simulate(self._context, payload, reads_object=reads_object))
+        return json_response(
+            await self._context.index.resolve(
+                simulate, self._context, payload, reads_object=reads_object
+            )
+        )
 
     def _authorize_user(self, request: Request, name: str) -> str:
         """Returns the full name of a user in the requester's account."""

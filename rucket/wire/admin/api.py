@@ -360,7 +360,9 @@ class AdminApi:
 
     async def _simulate(self, request: Request) -> Response:
         return json_response(
-            simulate(self._context, decode_document(await request.body(), Simulation))
+            await self._context.index.resolve(
+                simulate, self._context, decode_document(await request.body(), Simulation)
+            )
         )
 
     async def _replication(self, request: Request) -> Response:

@@ -68,7 +68,11 @@ class GeoAdmin:
     async def _conflicts(self, request: Request) -> Response:
         parameters = request.query_params
         bucket, after = parameters.get("bucket", ""), parameters.get("after", "")
-        return json_response(conflicts.list_conflicts(self._context, bucket, after))
+        return json_response(
+            await self._context.index.offload(
+                conflicts.list_conflicts, self._context, bucket, after
+            )
+        )
 
     async def _bucket(self, request: Request) -> Response:
         name = request.path_params["name"]

@@ -18,6 +18,8 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.s3.protocol.server_side_encryption import encryption_headers, encryption_of_write
 
 if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -38,8 +40,8 @@ async def early_headers(
 async def _predict(
     request: S3Request, context: ServiceContext, operation: str
 ) -> list[tuple[str, str]] | None:
-    record = None
-    with context.index.snapshot() as snapshot:
+    def find(snapshot: Snapshot) -> tuple[BucketInfo, bytes | None] | None:
+        record = None
         bucket = bucket_for_upload_write(snapshot, request, operation)
         creates_object = operation != "UploadPartCopy"
         if creates_object and (bucket.versioning or LIFECYCLE in bucket.configurations):
@@ -50,6 +52,11 @@ async def _predict(
                 return None
         if operation != "CopyObject":
             record = pending_upload(snapshot, requested_upload(request, bucket)).template.encryption
+        return bucket, record
+
+    if (found := await context.index.look_up(find)) is None:
+        return None
+    bucket, record = found
     if operation == "CopyObject":
         pending_encryption = encryption_of_write(request, context, bucket)
         encryption = await context.tasks.within(_KMS_TIMEOUT_S, pending_encryption)

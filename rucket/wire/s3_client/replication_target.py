@@ -121,7 +121,7 @@ class RemoteTarget:
         except S3Error as error:
             raise ReplicaRefusedError(f"{error.code}: {error}") from error
         except (CorruptionError, EncryptionKeyError) as error:
-            if self._source_exists(source):
+            if await self.context.index.resolve(self._source_exists, source):
                 raise ReplicaRefusedError(str(error)) from error
 
     def _source_exists(self, source: SourceVersion) -> bool:

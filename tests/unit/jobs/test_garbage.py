@@ -156,7 +156,7 @@ def test_without_the_floor_that_read_would_be_cut(world: World) -> None:
     assert [BlobId(blob_id) for blob_id in world.blobs.finished] == []
 
 
-class _CountedIndex:
+class _CountedIndex(IndexReader):
     """An `IndexReader` that counts how often the rows of objects are read from the first one on."""
 
     def __init__(self, index: IndexReader) -> None:

@@ -137,7 +137,7 @@ class _OlderPorts(_Ports):
 
 
 def _stream(ports: _Ports, node: Node) -> RegionStream:
-    gateway = node.with_settings(SETTINGS)
+    gateway = replace(node.with_settings(SETTINGS), index=ports.log.index)
     object.__setattr__(gateway, "commits", ports)
     outgoing = OutgoingChanges("us", ports.log.index, gateway.blobs, NO_ENCRYPTION, bytes(32))
     return RegionStream(

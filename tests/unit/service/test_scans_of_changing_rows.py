@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from rucket.model.records import NULL_VERSION, Content, Extent, ObjectMetadata
+from rucket.ports.index import IndexReader
 from rucket.service.s3 import version_listing
 from rucket.service.s3.version_listing import VersionQuery, list_versions
 from rucket.state import commands as c
@@ -58,7 +58,10 @@ def test_a_version_listing_stays_complete_and_ordered_while_versions_move(seed, 
                 lasting.discard(found.hlc)
         return world.index.snapshot()
 
-    context = replace(world.gateway, index=SimpleNamespace(snapshot=changing_snapshot))
+    class ChangingIndex(IndexReader):
+        snapshot = staticmethod(changing_snapshot)
+
+    context = replace(world.gateway, index=ChangingIndex())
     entries = world.run(list_versions(context, VersionQuery(bucket_id))).entries
 
     order = [(entry.key, -entry.metadata.hlc) for entry in entries]

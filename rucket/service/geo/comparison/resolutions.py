@@ -20,8 +20,11 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.comparison_messages import Resolution
+    from rucket.model.records import BucketInfo
     from rucket.model.region_messages import SentVersion
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.state.object_versions import Version
 
 _logger = logging.getLogger(__name__)
 
@@ -58,9 +61,13 @@ async def delete_version(context: ServiceContext, gap: Gap, sent: SentVersion) -
     comparison carries the tombstone to any other region that has the version.
     """
     name = name_of(sent.metadata)
-    with context.index.snapshot() as snapshot:
+
+    def find(snapshot: Snapshot) -> tuple[BucketInfo | None, Version | None]:
         bucket = find_bucket(snapshot, gap.bucket)
         found = None if bucket is None else find_version(snapshot, bucket.bucket_id, gap.key, name)
+        return bucket, found
+
+    bucket, found = await context.index.look_up(find)
     if bucket is None or found is None:
         return True
     metadata, subject = found[0], (gap.version_id, gap.key, gap.bucket)

@@ -49,8 +49,7 @@ async def respond_to_comparison(context: ServiceContext, request: CompareRequest
     reply = partial(_reply, context, request)
     if context.offloading_index is not None:
         return await context.tasks.run_blocking(context.offloading_index.read, reply)
-    with context.index.snapshot() as snapshot:
-        return reply(snapshot)
+    return await context.index.query(reply)
 
 
 def unavailability(snapshot: Snapshot, region: str) -> str:

@@ -74,7 +74,7 @@ async def execute_in_responsible_region(
     """Executes an operation in the responsible region, which is usually this region."""
     may_forward = not exchange.scope.get(IS_FORWARDED)
     if may_forward and route.name in UPLOAD_OPERATIONS:
-        if regions := regions_of_upload(request, context, route):
+        if regions := await context.index.resolve(regions_of_upload, request, context, route):
             return await respond_from_upload_region(exchange, request, context, route, regions)
     elif (may_forward and route.name in _READS) or route.name in _DELETES:
         bucket = _find_bucket(context, request.bucket or "")
@@ -130,7 +130,7 @@ async def _read(
         return await route.run(request, context)
     ref = _requested_object(request)
     if reads == "HomeRegion":
-        is_ahead = context.index.read(
+        is_ahead = await context.index.look_up(
             lambda snapshot: may_lack_changes(snapshot, home, bucket, ref)
         )
         if coordinator_of(context) is None or not is_ahead:
@@ -142,7 +142,9 @@ async def _read(
         return await route.run(request, context)
     except (NoSuchKey, NoSuchVersion) as error:
         # Other regions may not have received a deletion yet.
-        is_deleted = context.index.read(lambda snapshot: tombstones_of(snapshot, bucket.name, ref))
+        is_deleted = await context.index.look_up(
+            lambda snapshot: tombstones_of(snapshot, bucket.name, ref)
+        )
         if error.delete_marker_id is not None or is_deleted:
             raise
         other_regions = (

@@ -37,6 +37,7 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX
 
 if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
@@ -164,9 +165,11 @@ async def _send_request(
 async def _push_if_needed(
     context: ServiceContext, region: str, bucket_name: str, ref: ObjectRef
 ) -> None:
-    with context.index.snapshot() as snapshot:
+    def is_behind(snapshot: Snapshot) -> bool:
         bucket = find_bucket(snapshot, bucket_name)
-        is_needed = bucket is not None and may_lack_changes(snapshot, region, bucket, ref)
+        return bucket is not None and may_lack_changes(snapshot, region, bucket, ref)
+
+    is_needed = await context.index.look_up(is_behind)
     coordinator = coordinator_of(context)
     if is_needed and coordinator is not None:
         keys = coordinator.keys

@@ -52,7 +52,7 @@ class EditableMetadata(msgspec.Struct, forbid_unknown_fields=True):
 
 async def get_metadata(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the editable metadata of a version."""
-    metadata, _ = accessible_version(request, context, "HeadObject")
+    metadata, _ = await context.index.resolve(accessible_version, request, context, "HeadObject")
     check_customer_key(request, context.settings, metadata.encryption)
     headers = {name: _text_of(value) for name, value in metadata.content_headers.items()}
     return json_response(EditableMetadata(revision_of(metadata), headers, metadata.user_metadata))
@@ -65,7 +65,7 @@ async def put_metadata(request: S3Request, context: ServiceContext) -> S3Respons
     """
     if "versionId" in request.query:
         raise InvalidArgument("Only the current version can be edited.", ArgumentName="versionId")
-    accessible_version(request, context, "HeadObject")
+    await context.index.resolve(accessible_version, request, context, "HeadObject")
     body = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     try:
         requested = msgspec.json.decode(body, type=EditableMetadata)

@@ -41,7 +41,9 @@ async def create_share_link(request: S3Request, context: ServiceContext) -> S3Re
             "days).",
             ArgumentName="expires",
         )
-    metadata, bucket = accessible_version(request, context, "GetObject")
+    metadata, bucket = await context.index.resolve(
+        accessible_version, request, context, "GetObject"
+    )
     check_customer_key(request, context.settings, metadata.encryption)
     scheme, host, path = _address(request, context)
     issued = await issue_link_session(context, caller, bucket.name, duration_s)

@@ -54,13 +54,17 @@ async def put_bucket_acl(request: S3Request, context: ServiceContext) -> S3Respo
 
 async def get_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the ACL of an object version."""
-    metadata, bucket = accessible_version(request, context, "GetObjectAcl")
+    metadata, bucket = await context.index.resolve(
+        accessible_version, request, context, "GetObjectAcl"
+    )
     return _acl_response(context, bucket, metadata.owner_id, metadata.acl)
 
 
 async def put_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the ACL of an object version."""
-    metadata, bucket = accessible_version(request, context, "PutObjectAcl")
+    metadata, bucket = await context.index.resolve(
+        accessible_version, request, context, "PutObjectAcl"
+    )
     owner_id = bucket.owner_id if ignores_acls(bucket) else metadata.owner_id
     requested = await _requested_acl(request, context, owner_id)
     acl = make_acl(bucket, owner_id, requested)

@@ -51,7 +51,7 @@ _REPLACE = "REPLACE"
 
 async def copy_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Copies an object, either keeping or replacing its metadata."""
-    bucket = bucket_of(context, request, "CopyObject")
+    bucket = await context.index.resolve(bucket_of, context, request, "CopyObject")
     await check_contents(request, "CopyObject")
     copies_tags = _directive(request.headers, _TAGGING_DIRECTIVE) == _COPY
     source_request = CopySourceRequest(request, context.settings, copies_tags=copies_tags)

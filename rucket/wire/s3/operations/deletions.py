@@ -56,7 +56,7 @@ _KEYS_PER_SLICE = 20
 async def delete_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes an object or a specific version, if it exists."""
     version = requested_version(request)
-    bucket = bucket_of(context, request, "DeleteObject")
+    bucket = await context.index.resolve(bucket_of, context, request, "DeleteObject")
     deletion = Deletion(
         key_of(request), version=version, requester_id=request.requester.canonical_id
     )
@@ -154,8 +154,9 @@ async def _deletion(
     authorize(access, bucket)
     elements = {_ETAG: item.etag, _SIZE: item.size_bytes, _LAST_MODIFIED: item.last_modified_ms}
     if conditions := {name: str(value) for name, value in elements.items() if value is not None}:
-        with context.index.snapshot() as snapshot:
-            authorize_headers(snapshot, access, bucket, "DeleteObjects", conditions, version)
+        await context.index.look_up(
+            authorize_headers, access, bucket, "DeleteObjects", conditions, version
+        )
     return Deletion(
         item.key,
         _condition_of(item),

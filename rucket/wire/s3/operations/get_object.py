@@ -63,7 +63,7 @@ async def head_object(request: S3Request, context: ServiceContext) -> S3Response
         pending_actions = pending_action_headers(snapshot, request, context, bucket, metadata)
         return metadata
 
-    metadata = context.index.read(find)
+    metadata = await context.index.look_up(find)
     span = selection(metadata)
     response = selection.respond(metadata, span, bucket)
     response.headers += pending_actions

@@ -21,6 +21,7 @@ from rucket.wire.xml.writer import boolean_element, document
 
 if TYPE_CHECKING:
     from rucket.model.records import Checksum, ObjectMetadata
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
 _HEADER: Final = "x-amz-object-attributes"
@@ -41,12 +42,15 @@ async def get_object_attributes(request: S3Request, context: ServiceContext) -> 
         )
     limit, after = _number(request, _MAX_PARTS, _PARTS_MAX), _number(request, _PART_MARKER, 0)
     version = requested_version(request)
-    with context.index.snapshot() as snapshot:
+
+    def find(snapshot: Snapshot) -> ObjectMetadata:
         bucket = existing_bucket(snapshot, request.bucket or "")
         # Without permission to read the object, its attributes aren't readable either.
         accessible_metadata(snapshot, existing_object_access(request, "GetObject"), bucket, version)
         access = existing_object_access(request, "GetObjectAttributes")
-        metadata = accessible_metadata(snapshot, access, bucket, version)
+        return accessible_metadata(snapshot, access, bucket, version)
+
+    metadata = await context.index.look_up(find)
     check_customer_key(request, context.settings, metadata.encryption)
     elements = {
         "ETag": f"<ETag>{escape(metadata.etag)}</ETag>",

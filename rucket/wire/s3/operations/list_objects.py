@@ -30,7 +30,9 @@ async def list_objects(request: S3Request, context: ServiceContext) -> S3Respons
     url_encoded = parse_url_encoding(request.query)
     page = await listing.list_objects(context, query)
     owners = _owners(request, context, page)
-    restores = restore_elements(request, context, bucket.bucket_id, page.objects)
+    restores = await context.index.resolve(
+        restore_elements, request, context, bucket.bucket_id, page.objects
+    )
     return xml_response(
         write_list_bucket(bucket.name, query, page, owners, restores, url_encoded=url_encoded)
     )
@@ -64,7 +66,9 @@ async def list_objects_v2(request: S3Request, context: ServiceContext) -> S3Resp
             query,
             page,
             _owners(request, context, page) if with_owner else {},
-            restore_elements(request, context, bucket.bucket_id, page.objects),
+            await context.index.resolve(
+                restore_elements, request, context, bucket.bucket_id, page.objects
+            ),
             url_encoded=url_encoded,
             token=token,
             next_token=None if page.next_after is None else make_token(page.next_after),

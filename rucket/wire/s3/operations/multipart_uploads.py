@@ -59,7 +59,8 @@ from rucket.wire.xml.writer import (
 )
 
 if TYPE_CHECKING:
-    from rucket.model.records import ObjectMetadata
+    from rucket.model.records import MultipartUpload, ObjectMetadata
+    from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -80,8 +81,7 @@ async def create_multipart_upload(request: S3Request, context: ServiceContext) -
     upload_id = await create_upload(
         context, bucket, key, template, requester_id, checksum, encryption
     )
-    with context.index.snapshot() as snapshot:
-        upload = pending_upload(snapshot, UploadName(bucket, key, upload_id))
+    upload = await context.index.look_up(pending_upload, UploadName(bucket, key, upload_id))
     headers = []
     if checksum is not None:
         headers.append(("x-amz-checksum-algorithm", checksum[0]))
@@ -91,13 +91,21 @@ async def create_multipart_upload(request: S3Request, context: ServiceContext) -
     return xml_response(write_initiate_multipart_upload(bucket.name, key, upload_id.hex()), headers)
 
 
+def _find_part_target(
+    snapshot: Snapshot, request: S3Request, operation: str
+) -> tuple[UploadName, int, MultipartUpload]:
+    """Authorizes writing a part. Returns the upload's name, the part number and the upload."""
+    bucket = bucket_for_upload_write(snapshot, request, operation)
+    part_number = requested_part_number(request)
+    name = requested_upload(request, bucket)
+    return name, part_number, pending_upload(snapshot, name)
+
+
 async def upload_part(request: S3Request, context: ServiceContext) -> S3Response:
     """Adds the request's body as a part of an upload."""
-    with context.index.snapshot() as snapshot:
-        bucket = bucket_for_upload_write(snapshot, request, "UploadPart")
-        part_number = requested_part_number(request)
-        name = requested_upload(request, bucket)
-        upload = pending_upload(snapshot, name)
+    name, part_number, upload = await context.index.look_up(
+        _find_part_target, request, "UploadPart"
+    )
     template = upload.template
     is_locked = template.retention is not None or template.legal_hold
     await check_contents(request, "UploadPart", is_locked=is_locked, upload=upload)
@@ -117,11 +125,9 @@ async def upload_part(request: S3Request, context: ServiceContext) -> S3Response
 
 async def upload_part_copy(request: S3Request, context: ServiceContext) -> S3Response:
     """Copies an object, or a range of it, as a part of an upload."""
-    with context.index.snapshot() as snapshot:
-        bucket = bucket_for_upload_write(snapshot, request, "UploadPartCopy")
-        part_number = requested_part_number(request)
-        name = requested_upload(request, bucket)
-        upload = pending_upload(snapshot, name)
+    name, part_number, upload = await context.index.look_up(
+        _find_part_target, request, "UploadPartCopy"
+    )
     await check_contents(request, "UploadPartCopy")
     algorithm = stored_algorithm(upload)
     check_customer_key(request, context.settings, upload.template.encryption)
@@ -150,12 +156,19 @@ async def upload_part_copy(request: S3Request, context: ServiceContext) -> S3Res
 
 async def list_parts(request: S3Request, context: ServiceContext) -> S3Response:
     """Lists the parts that have been uploaded so far."""
-    with context.index.snapshot() as snapshot:
+
+    def find(
+        snapshot: Snapshot,
+    ) -> tuple[UploadName, MultipartUpload, upload_listing.PartPage, int, int]:
         bucket = upload_bucket(snapshot, request, "ListParts")
         name = requested_upload(request, bucket)
         limit = min(requested_count(request, "max-parts", _PARTS_MAX), _PARTS_MAX)
         after = requested_count(request, "part-number-marker", 0)
         upload, page = upload_listing.list_parts(snapshot, name, after=after, limit=limit)
+        return name, upload, page, after, limit
+
+    name, upload, page, after, limit = await context.index.look_up(find)
+    bucket = name.bucket
     owner_id, initiator_id = upload.template.owner_id, upload.initiator_id
     owners = owners_of(context, request.requester, {owner_id, initiator_id})
     document = write_list_parts(
@@ -204,7 +217,7 @@ def _upload_id_marker(request: S3Request) -> bytes | None:
 
 async def complete_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
     """Assembles an object from the listed parts. The request is idempotent."""
-    bucket = context.index.read(
+    bucket = await context.index.look_up(
         lambda snapshot: bucket_for_upload_write(snapshot, request, "CompleteMultipartUpload")
     )
     name = requested_upload(request, bucket)
@@ -238,7 +251,6 @@ async def complete_multipart_upload(request: S3Request, context: ServiceContext)
 
 async def abort_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
     """Aborts an upload and discards its parts."""
-    with context.index.snapshot() as snapshot:
-        bucket = upload_bucket(snapshot, request, "AbortMultipartUpload")
+    bucket = await context.index.look_up(upload_bucket, request, "AbortMultipartUpload")
     await abort_upload(context, requested_upload(request, bucket))
     return S3Response(_NO_CONTENT)

@@ -54,7 +54,7 @@ class _LegalHold(Configuration, frozen=True):
 
 async def get_object_retention(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the retention of a version."""
-    metadata, _ = _find(request, context, "GetObjectRetention")
+    metadata, _ = await context.index.resolve(_find, request, context, "GetObjectRetention")
     if metadata.retention is None:
         raise NoSuchObjectLockConfiguration
     found = _Retention(
@@ -67,7 +67,9 @@ async def get_object_retention(request: S3Request, context: ServiceContext) -> S
 async def put_object_retention(request: S3Request, context: ServiceContext) -> S3Response:
     """Sets the retention of a version. A document without a mode removes the retention."""
     document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
-    _, bucket = _find(_with_retention(request, document), context, "PutObjectRetention")
+    _, bucket = await context.index.resolve(
+        _find, _with_retention(request, document), context, "PutObjectRetention"
+    )
     requested = read_configuration(document, "Retention", _Retention)
     if (requested.mode is None) != (requested.retain_until_date is None):
         raise MalformedXML
@@ -94,7 +96,7 @@ async def put_object_retention(request: S3Request, context: ServiceContext) -> S
 
 async def get_object_legal_hold(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the legal hold status of a version."""
-    metadata, _ = _find(request, context, "GetObjectLegalHold")
+    metadata, _ = await context.index.resolve(_find, request, context, "GetObjectLegalHold")
     if not metadata.legal_hold and not metadata.had_legal_hold and records_released_holds(context):
         raise NoSuchObjectLockConfiguration
     found = _LegalHold(status="ON" if metadata.legal_hold else "OFF")
@@ -104,7 +106,9 @@ async def get_object_legal_hold(request: S3Request, context: ServiceContext) -> 
 async def put_object_legal_hold(request: S3Request, context: ServiceContext) -> S3Response:
     """Places or releases a legal hold on a version."""
     document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
-    _, bucket = _find(_with_legal_hold(request, document), context, "PutObjectLegalHold")
+    _, bucket = await context.index.resolve(
+        _find, _with_legal_hold(request, document), context, "PutObjectLegalHold"
+    )
     requested = read_configuration(document, "LegalHold", _LegalHold)
     changes = ObjectChanges(legal_hold=requested.status == "ON")
     key, version = key_of(request), requested_version(request)

@@ -36,7 +36,9 @@ _NO_CONTENT = 204
 
 async def get_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the tags of a version, sorted by key."""
-    metadata, _ = accessible_version(request, context, "GetObjectTagging")
+    metadata, _ = await context.index.resolve(
+        accessible_version, request, context, "GetObjectTagging"
+    )
     tags = tuple(Tag(key=key, value=value) for key, value in sorted(metadata.tags.items()))
     document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), _ROOT)
     return xml_response(document, _version_headers(metadata))
@@ -45,8 +47,8 @@ async def get_object_tagging(request: S3Request, context: ServiceContext) -> S3R
 async def put_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the tags of a version."""
     document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
-    metadata, bucket = accessible_version(
-        _with_tags(request, document), context, "PutObjectTagging"
+    metadata, bucket = await context.index.resolve(
+        accessible_version, _with_tags(request, document), context, "PutObjectTagging"
     )
     tagging = read_configuration(document, _ROOT, Tagging)
     changes = ObjectChanges(tags=check_tags(tagging.tag_set.tag, OBJECT_TAGS_MAX))
@@ -58,7 +60,9 @@ async def put_object_tagging(request: S3Request, context: ServiceContext) -> S3R
 
 async def delete_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes all tags from a version."""
-    metadata, bucket = accessible_version(request, context, "DeleteObjectTagging")
+    metadata, bucket = await context.index.resolve(
+        accessible_version, request, context, "DeleteObjectTagging"
+    )
     changes = ObjectChanges(tags={})
     await change_object(context, bucket, key_of(request), requested_version(request), changes)
     return S3Response(_NO_CONTENT, _version_headers(metadata))

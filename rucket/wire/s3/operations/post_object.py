@@ -86,7 +86,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
     refuse_unsupported_headers(request.method, "PostObject", headers)
     redirect = _redirect(fields)
     form_request = msgspec.structs.replace(request, key=key, headers=headers, requester=requester)
-    bucket = bucket_of(context, form_request, "PostObject")
+    bucket = await context.index.resolve(bucket_of, context, form_request, "PostObject")
     encryption = await encryption_of_write(form_request, context, bucket)
     metadata = new_metadata(context, bucket, requester, describe_object(form_request, context))
     body, condition = ChecksummedBody(FormFile(form, headers, size_range)), write_condition(headers)
@@ -95,7 +95,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
         reauthenticated = msgspec.structs.replace(
             form_request, requester=authenticate_form(context, fields)
         )
-        current = bucket_of(context, reauthenticated, "PostObject")
+        current = await context.index.resolve(bucket_of, context, reauthenticated, "PostObject")
         renewed_metadata = new_metadata(
             context, current, reauthenticated.requester, describe_object(reauthenticated, context)
         )

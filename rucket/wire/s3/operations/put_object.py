@@ -41,7 +41,9 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
     # Replicas skip this early quota check. A duplicate replica uses no additional space, but it is
     # detected only after its body has been read.
     if QUOTA in bucket.configurations and not metadata.replication_status.regions:
-        check_object_fits(context, bucket, key, condition, body.size_bytes or 0)
+        await context.index.resolve(
+            check_object_fits, context, bucket, key, condition, body.size_bytes or 0
+        )
 
     async def renew() -> WritePlan:
         nonlocal bucket
@@ -70,7 +72,7 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
 
 async def _check(request: S3Request, context: ServiceContext) -> tuple[BucketInfo, ObjectMetadata]:
     """Authorizes and validates the request, without reading its body."""
-    bucket = bucket_of(context, request, "PutObject")
+    bucket = await context.index.resolve(bucket_of, context, request, "PutObject")
     metadata = new_metadata(context, bucket, request.requester, describe_object(request, context))
     is_locked = metadata.retention is not None or LEGAL_HOLD in request.headers
     await check_contents(request, "PutObject", is_locked=is_locked)

@@ -33,7 +33,7 @@ _SELECT_ELEMENTS = ("OutputLocation", "SelectParameters", "Type")
 
 async def restore_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Makes an archived object temporarily readable, or extends an existing restore."""
-    _, bucket = accessible_version(request, context, "RestoreObject")
+    _, bucket = await context.index.resolve(accessible_version, request, context, "RestoreObject")
     document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     days = _days(parse_document(document, "RestoreRequest", OBJECT_DOCUMENT_SIZE_BYTES_MAX))
     available_ms = context.clock.wall_ms() + round(context.settings.restore_s * 1000)

@@ -151,7 +151,7 @@ async def _serve_object(
     object_request = msgspec.structs.replace(request, key=key)
     access = existing_object_access(object_request, "GetObject")
     await prefetch(context, partial(prefetch_rows, object_request))
-    metadata = context.index.read(
+    metadata = await context.index.look_up(
         lambda snapshot: accessible_metadata(snapshot, access, bucket, None)
     )
     location = metadata.content_headers.get(REDIRECT_LOCATION)

@@ -1,0 +1,90 @@
+"""The messages between the node processes of a cluster that uses a database. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from rucket.model.records import UNDECODABLE
+from rucket.ports.database import Batch, Mark  # noqa: TC001 -- msgspec reads the annotations
+from rucket.ports.transport import ConnectionLostError
+from rucket.state.outcomes import Outcome  # noqa: TC001
+
+_PREFIX: Final = b"\xc1\x01"
+"""A byte with which no Raft message starts, and the protocol version."""
+
+
+class _Struct(msgspec.Struct, frozen=True, array_like=True):
+    """A later release may append fields that have defaults."""
+
+
+class Proposal(_Struct, frozen=True):
+    """A command for the writer.
+
+    Attributes:
+        first_sent_at: A log position before any execution of the command.
+    """
+
+    commit_id: bytes
+    payload: bytes
+    first_sent_at: int
+
+
+class Ping(_Struct, frozen=True, tag=1):
+    """A request for a `Pong`. `sent_s` is the sender's monotonic time."""
+
+    sent_s: float
+
+
+class Pong(_Struct, frozen=True, tag=2):
+    """The newest mark that a node has seen, and the node's time."""
+
+    sent_s: float
+    mark: Mark
+    wall_ms: int
+
+
+class Forward(_Struct, frozen=True, tag=3):
+    """Proposals for the writer of the term in `mark`, which is the mark of the sender's copy."""
+
+    mark: Mark
+    proposals: list[Proposal]
+
+
+class Results(_Struct, frozen=True, tag=4):
+    """The writer's response to proposals.
+
+    Attributes:
+        mark: A point that includes all these commands.
+        outcomes: By commit ID. A string explains why the outcome is unknown.
+        batches: Recent changes to the small tables, which save the receiver a query.
+    """
+
+    mark: Mark
+    outcomes: dict[bytes, Outcome | str]
+    batches: list[Batch]
+
+
+Message = Ping | Pong | Forward | Results
+
+_decoder: Final[msgspec.msgpack.Decoder[Message]] = msgspec.msgpack.Decoder(Message)
+
+
+def encode_message(message: Message) -> bytes:
+    """Encodes a message."""
+    return _PREFIX + msgspec.msgpack.encode(message)
+
+
+def decode_message(data: bytes) -> Message:
+    """Decodes a message.
+
+    Raises:
+        ConnectionLostError: The message is invalid.
+    """
+    if not data.startswith(_PREFIX):
+        raise ConnectionLostError("the peer uses another protocol. Set database.url on all nodes")
+    try:
+        return _decoder.decode(memoryview(data)[len(_PREFIX) :])
+    except UNDECODABLE as error:
+        raise ConnectionLostError(f"the peer sent an invalid message: {error}") from error

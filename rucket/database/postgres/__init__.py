@@ -1,0 +1,1 @@
+"""The `Database` port on PostgreSQL. This package needs the `postgres` extra."""

@@ -1,0 +1,305 @@
+"""Implements the `Database` port with the statements in `rucket.database.postgres.statements`."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
+
+from rucket.database.postgres import statements
+from rucket.database.postgres.connection import (
+    DisconnectedError,
+    StatementError,
+    bigint,
+    bigint_array,
+    bytea_array,
+)
+from rucket.model.crc32c import crc32c
+from rucket.model.errors import ConfigurationError, CorruptRowError
+from rucket.model.formats import unknown_format
+from rucket.ports.database import (
+    DATABASE_FORMAT_VERSION,
+    STORED_KEY_SIZE_BYTES_MAX,
+    Batch,
+    Database,
+    DatabaseUnavailableError,
+    Head,
+    Mark,
+    RowSource,
+    Status,
+)
+from rucket.state.rows import prefix_end
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+
+    from psycopg.pq.abc import PGresult
+
+    from rucket.database.postgres.pool import Pool
+    from rucket.ports.database import KeyRange, StoredRow
+    from rucket.ports.index import FullRow, KeyGrouping, Row
+
+_BATCHES_PER_READ_MAX: Final = 512
+_WRITE_S_PER_ROW: Final = 0.0005
+_CHECKSUMS_SIZE_BYTES: Final = 8
+_ALREADY_CREATED: Final = ("42P07", "42710", "23505")
+_LOCK_TIMEOUT: Final = "55P03"
+
+_logger = logging.getLogger(__name__)
+_number = int.from_bytes
+
+
+class _Rows(RowSource):
+    """Reads rows through a function that runs a statement."""
+
+    def __init__(self, execute: Callable[[bytes, Sequence[bytes]], PGresult]) -> None:
+        self._execute = execute
+
+    def _read(self, statement: bytes, *parameters: bytes) -> tuple[Head, list[tuple[bytes, ...]]]:
+        """Returns the head and the other columns, sorted."""
+        result = self._execute(statement, parameters)
+        if not result.ntuples:
+            raise DatabaseUnavailableError("the table rucket_head in the metadata database is empty")
+        value, first = result.get_value, statements.HEAD_COLUMN_COUNT
+        head = _decode_head([value(0, column) or b"" for column in range(first)])
+        if value(0, first) is None:
+            return head, []
+        rows = range(result.ntuples)
+        columns = [[value(row, at) or b"" for row in rows] for at in range(first, result.nfields)]
+        return head, sorted(zip(*columns, strict=True))
+
+    @override
+    def fetch(self, keys: Collection[bytes]) -> tuple[Head, dict[bytes, StoredRow]]:
+        head, rows = self._read(statements.FETCH, bytea_array(keys))
+        return head, {key: (_verified(key, value, rest), rest) for key, value, rest in rows}
+
+    @override
+    def scan(
+        self, ranges: Sequence[KeyRange], *, with_attachments: bool = False
+    ) -> tuple[Head, list[list[FullRow]]]:
+        head, rows = self._read(
+            statements.SCAN_WITH_ATTACHMENTS if with_attachments else statements.SCAN,
+            bytea_array([each.start for each in ranges]),
+            bytea_array([each.stop for each in ranges]),
+            bigint_array([each.limit for each in ranges]),
+        )
+        found: list[list[FullRow]] = [[] for _ in ranges]
+        for place, key, stored, attachment in rows:
+            value = _verified(key, stored, attachment if with_attachments else None)
+            found[_number(place) - 1].append((key, value, attachment))
+        return head, found
+
+    @override
+    def scan_groups(self, keys: KeyRange, grouping: KeyGrouping) -> tuple[Head, list[Row]]:
+        head, rows = self._read(
+            statements.SCAN_GROUPS,
+            keys.start,
+            keys.stop,
+            bigint(keys.limit),
+            grouping.delimiter,
+            prefix_end(grouping.delimiter) or b"\xff" * STORED_KEY_SIZE_BYTES_MAX,
+            grouping.offset.to_bytes(4),
+        )
+        return head, [(key, _verified(key, value, None)) for key, value in rows]
+
+    @override
+    def end_of_term(self, term: int) -> tuple[Head, Mark | None]:
+        head, rows = self._read(statements.END_OF_TERM, bigint(term))
+        ends = (Mark(head.mark.cluster_id, term, term_id, _number(at)) for at, term_id in rows)
+        return head, next(ends, None)
+
+
+class PostgresDatabase(_Rows, Database):
+    """The tables of one cluster, in the first schema of the user's search path."""
+
+    def __init__(self, pool: Pool) -> None:
+        super().__init__(self._query)
+        self._pool = pool
+
+    def _run(
+        self, statement: bytes, parameters: Sequence[bytes] | None, extra_s: float = 0.0
+    ) -> PGresult:
+        with self._pool.connection() as connection:
+            return connection.execute(statement, parameters, extra_s)
+
+    def _query(self, statement: bytes, parameters: Sequence[bytes] = ()) -> PGresult:
+        try:
+            return self._run(statement, parameters)
+        except DisconnectedError:  # The server may have closed an idle connection.
+            return self._run(statement, parameters)
+
+    def _update(self, statement: bytes, *parameters: bytes) -> bool:
+        return self._run(statement, parameters).ntuples > 0
+
+    @override
+    @contextmanager
+    def snapshot(self) -> Iterator[RowSource]:
+        for is_retry in (False, True):
+            has_begun = False
+            try:
+                with self._pool.connection() as connection:
+                    connection.execute(statements.BEGIN_SNAPSHOT)
+                    has_begun = True
+                    yield _Rows(connection.execute)
+                    connection.execute(statements.END_SNAPSHOT)
+                    return
+            except DisconnectedError:
+                if has_begun or is_retry:
+                    raise
+
+    @override
+    def read_log(self, after: int, size_bytes_max: int) -> tuple[Head, list[Batch]]:
+        limits = bigint(_BATCHES_PER_READ_MAX), bigint(size_bytes_max)
+        head, rows = self._read(statements.READ_LOG, bigint(after), *limits)
+        return head, [Batch(_number(first), _number(last), data, b"") for first, last, data in rows]
+
+    @override
+    def read_changes(self, after: int, limit: int) -> tuple[Head, list[Batch]]:
+        head, rows = self._read(statements.READ_CHANGES, bigint(after), bigint(limit))
+        return head, [Batch(_number(first), _number(last), b"", data) for first, last, data in rows]
+
+    @override
+    def log_sizes(self, after: int, limit: int) -> tuple[Head, list[tuple[int, int, int]]]:
+        head, rows = self._read(statements.LOG_SIZES, bigint(after), bigint(limit))
+        return head, [(_number(first), _number(last), _number(at)) for first, last, at in rows]
+
+    @override
+    def close(self) -> None:
+        self._pool.close()
+
+    @override
+    def check(self) -> Head | None:
+        if self._query(statements.ASYNCHRONOUS_STANDBYS).ntuples:
+            _logger.warning(
+                "the metadata database has no synchronous standby, so a failover can lose "
+                "acknowledged writes and stop the cluster. Set synchronous_standby_names"
+            )
+        if not self._has_table(statements.TABLES[0]):
+            if not self._query(statements.MAY_CREATE).ntuples:
+                raise ConfigurationError(
+                    "the user in database.url may not create tables. Make the user the owner of "
+                    "the database, or grant the CREATE right on a schema in the user's search path"
+                )
+            return None
+        versions = self._query(statements.FORMAT_VERSION)
+        if versions.ntuples:
+            _check_format(_number(versions.get_value(0, 0) or b""))
+        if missing := [name for name in statements.TABLES if not self._has_table(name)]:
+            raise ConfigurationError(
+                f"the metadata database lacks the table {missing[0]}. Restore the whole database"
+            )
+        return self.fetch(())[0]
+
+    def _has_table(self, name: str) -> bool:
+        result = self._query(statements.DESCRIBE_TABLE, [name.encode()])
+        if not result.ntuples:
+            return False
+        if result.get_value(0, 0) != b"\1":
+            raise ConfigurationError(
+                f"the table {name} in the metadata database is unlogged, so a crash would empty "
+                f"it. Run ALTER TABLE {name} SET LOGGED"
+            )
+        if result.get_value(0, 1) != b"\1":
+            raise ConfigurationError(
+                f"the user in database.url lacks rights on the table {name}. Grant SELECT, "
+                "INSERT, UPDATE and DELETE"
+            )
+        return True
+
+    @override
+    def create(self, cluster_id: bytes, owner: bytes, status: Status) -> Head:
+        values = cluster_id.hex().encode(), owner.hex().encode(), status.encode()
+        try:
+            self._run(statements.CREATE % (DATABASE_FORMAT_VERSION, *values), None)
+        except StatementError as error:
+            if error.sqlstate not in _ALREADY_CREATED:
+                raise
+        return self.fetch(())[0]
+
+    @override
+    def begin_term(self, seen: Mark, term_id: bytes, writer: str) -> bool:
+        try:
+            return self._update(statements.BEGIN_TERM, *_fence(seen), term_id, writer.encode())
+        except StatementError as error:
+            if error.sqlstate == _LOCK_TIMEOUT:
+                self._update(statements.END_FROZEN_SESSIONS)
+            raise
+
+    @override
+    def renew(self, term_id: bytes, writer: str, *, is_yielding: bool) -> bool:
+        return self._update(statements.RENEW, term_id, writer.encode(), is_yielding.to_bytes())
+
+    @override
+    def append(self, fence: Mark, batch: Batch, rows: Mapping[bytes, StoredRow | None]) -> bool:
+        size = bigint(len(batch.entries) + len(batch.changes))
+        logged = bigint(batch.first), bigint(batch.last), batch.entries, batch.changes, size
+        return self._write_rows(statements.APPEND, rows, *_fence(fence), *logged)
+
+    @override
+    def load(self, cluster_id: bytes, rows: Mapping[bytes, StoredRow | None]) -> bool:
+        return self._write_rows(statements.LOAD, rows, cluster_id)
+
+    def _write_rows(
+        self, statement: bytes, rows: Mapping[bytes, StoredRow | None], *parameters: bytes
+    ) -> bool:
+        written = {key: row for key, row in rows.items() if row is not None}
+        arrays = (
+            bytea_array([key for key, row in rows.items() if row is None]),
+            bytea_array(written),
+            bytea_array([_with_checksums(key, *row) for key, row in written.items()]),
+            bytea_array([attachment for _, attachment in written.values()]),
+        )
+        return self._run(statement, arrays + parameters, len(rows) * _WRITE_S_PER_ROW).ntuples > 0
+
+    @override
+    def trim_log(self, term_id: bytes, first: int, last: int) -> None:
+        self._update(statements.TRIM_LOG, term_id, bigint(first), bigint(last))
+
+    @override
+    def report_rollback(self, below: Mark) -> bool:
+        return self._update(statements.REPORT_ROLLBACK, *_fence(below))
+
+    @override
+    def replace_head(self, seen: Head, mark: Mark, status: Status) -> bool:
+        old = *_fence(seen.mark), seen.status.encode()
+        new = *_fence(mark), bigint(mark.term), status.encode()
+        return self._update(statements.REPLACE_HEAD, *old, *new)
+
+    @override
+    def drop(self) -> None:
+        self._run(statements.DROP, None)
+
+
+def _fence(mark: Mark) -> tuple[bytes, bytes, bytes]:
+    return mark.cluster_id, mark.term_id, bigint(mark.position)
+
+
+def _check_format(version: int) -> None:
+    if version != DATABASE_FORMAT_VERSION:
+        raise unknown_format("the metadata database", version, [DATABASE_FORMAT_VERSION])
+
+
+def _decode_head(columns: Sequence[bytes]) -> Head:
+    cluster_id, term, term_id, position, status, owner, writer, *numbers = columns
+    renewals, is_yielding, log_bytes, version = map(_number, numbers)
+    _check_format(version)
+    mark = Mark(cluster_id, _number(term), term_id, _number(position))
+    lease = writer.decode(), renewals, bool(is_yielding)
+    return Head(mark, Status(status.decode()), owner, *lease, log_bytes)
+
+
+def _with_checksums(key: bytes, value: bytes, attachment: bytes) -> bytes:
+    return value + crc32c(key + value).to_bytes(4) + crc32c(attachment).to_bytes(4)
+
+
+def _verified(key: bytes, stored: bytes, attachment: bytes | None) -> bytes:
+    """Returns a value without its checksums. An attachment of None was not read."""
+    value, checksums = stored[:-_CHECKSUMS_SIZE_BYTES], stored[-_CHECKSUMS_SIZE_BYTES:]
+    if crc32c(key + value) != _number(checksums[:4]) or (
+        attachment is not None and crc32c(attachment) != _number(checksums[4:])
+    ):
+        table = f"table {_number(key[:1])} in the metadata database"
+        raise CorruptRowError(table, key[1:], "checksum mismatch")
+    return value

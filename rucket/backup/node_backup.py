@@ -35,6 +35,7 @@ from rucket.backup.node_files import (
 from rucket.cluster.placement import nodes_hold_subset
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
+from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
@@ -163,6 +164,7 @@ def back_up(
         node_id = source.read_identity().node_id
     except FileNotFoundError as error:
         raise ConfigurationError(f"no data directory found at {data_dir}") from error
+    require_embedded_mode(source, "Create a cluster backup instead")
     directory = str(target.absolute())
     _check_target_directory(target, data_dir)
     disk.make_directory(directory)

@@ -22,6 +22,7 @@ from rucket.config.audit import AuditSettings
 from rucket.config.backup import BackupSettings
 from rucket.config.cluster import ClusterSettings
 from rucket.config.console import ConsoleSettings
+from rucket.config.database import DatabaseSettings
 from rucket.config.declare import DeclareSettings
 from rucket.config.events import EventSettings
 from rucket.config.geo import GeoSettings
@@ -477,6 +478,7 @@ class Settings(BaseSettings):
     audit: AuditSettings = Field(default_factory=AuditSettings)
     replication: ReplicationSettings = Field(default_factory=ReplicationSettings)
     cluster: ClusterSettings = Field(default_factory=ClusterSettings)
+    database: DatabaseSettings = Field(default_factory=DatabaseSettings)
     geo: GeoSettings = Field(default_factory=GeoSettings)
     backup: BackupSettings = Field(default_factory=BackupSettings)
     jobs: JobsSettings = Field(default_factory=JobsSettings)
@@ -541,6 +543,10 @@ class Settings(BaseSettings):
     @model_validator(mode="after")
     def _check_cluster(self) -> Self:
         if not self.cluster.is_enabled:
+            if self.database.is_enabled:
+                raise ValueError(
+                    "database.url needs a cluster: set cluster.peers or cluster.discover"
+                )
             return self
         if not self.storage.sync.is_always:
             raise ValueError("storage.sync is not supported in a cluster: remove the setting")

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.metadata_recovery import SET_ASIDE_MAX, can_build_index
 from rucket.datadir.damaged_metadata import list_set_aside, record_damage
+from rucket.datadir.metadata_mode import uses_database
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.ports.cluster import UNREACHABLE
 from rucket.recovery.rebuild_index import RebuildOptions, rebuild_locked_index
@@ -194,6 +195,9 @@ class IndexRepair:
         if self.state is not RepairState.REQUESTED:
             return False
         self._store(RepairState.REBUILT)  # First, so that a rebuild that crashes is not repeated.
+        if uses_database(self._directory):  # The node process copies the small tables again.
+            record_damage(self._directory, self._disk, includes_log=False)
+            return True
         _logger.warning("Rebuilding the damaged index from the write-ahead log.")
         try:
             position = self._rebuild()
@@ -240,6 +244,6 @@ class IndexRepair:
 def _cluster_blocker(view: ClusterView) -> str:
     voters = [member for member in view.members if member.is_voter]
     other_voters = [each for each in voters if each.name != view.node and each.role != UNREACHABLE]
-    if view.leader and len(other_voters) * 2 > len(voters):
+    if view.leader and (len(other_voters) * 2 > len(voters) or not view.uses_raft):
         return ""
     return "the cluster has no quorum without this node. Start the voters that are down"

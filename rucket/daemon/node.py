@@ -10,9 +10,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.log.outage_reports import report_outages
+from rucket.daemon import database_node
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.version_upgrade import (
     KnownVersions,
@@ -20,6 +21,7 @@ from rucket.daemon.membership.version_upgrade import (
     raise_version_in_cluster,
 )
 from rucket.daemon.metadata_recovery import await_metadata_source
+from rucket.daemon.telemetry.node_metrics import measure_quorum, measure_upgrade
 from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import NodeParts, build_node
 from rucket.datadir.damaged_metadata import (
@@ -29,11 +31,8 @@ from rucket.datadir.damaged_metadata import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
-from rucket.observe.cluster_metrics import QuorumMetrics
-from rucket.observe.upgrade_metrics import UpgradeMetrics
 from rucket.recovery.full_recovery import run_full_check
 from rucket.runtime.system import SystemRandom
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.index_flushing import run_index_flusher, try_flush
 from rucket.store.reserve import watch_reserve
@@ -43,14 +42,10 @@ if TYPE_CHECKING:
     from rucket.cluster.log.replicated_log import ReplicatedLog
     from rucket.config.settings import Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.ports.index import IndexReader
-    from rucket.ports.tasks import Tasks
     from rucket.store.index.row_versions import RowVersions
 
 _TRANSFER_ATTEMPTS_MAX: Final = 20
 _TRANSFER_INTERVAL_S: Final = 0.05
-_QUORUM_INTERVAL_S: Final = 1.0
-_UPGRADE_INTERVAL_S: Final = 1.0
 
 _logger = logging.getLogger(__name__)
 
@@ -60,6 +55,9 @@ async def main(
 ) -> None:
     """Serves the gateways until the stop signal is set."""
     os.umask(0o077)
+    if settings.database.is_enabled:
+        await database_node.main(settings, row_versions, stop, notify_ready)
+        return
     try:
         await _serve(settings, row_versions, stop, notify_ready)
     except DamagedMetadataError as error:
@@ -162,31 +160,12 @@ def _warn_of_weak_durability(settings: Settings) -> None:
         )
 
 
-async def _measure_quorum(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
-    metrics = QuorumMetrics()
-    while True:
-        metrics.update(log.view())
-        await tasks.sleep(_QUORUM_INTERVAL_S)
-
-
-async def _measure_upgrade(tasks: Tasks, index: IndexReader) -> None:
-    """Updates the upgrade metric until the upgrade to this release is finalized."""
-    metrics = UpgradeMetrics()
-    while True:
-        with index.snapshot() as snapshot:
-            is_finished = cluster_version(snapshot) >= NEWEST_CLUSTER_VERSION
-        metrics.update(is_finished=is_finished)
-        if is_finished:
-            return
-        await tasks.sleep(_UPGRADE_INTERVAL_S)
-
-
 async def _run(node: NodeParts, settings: Settings) -> None:
     jobs = [
         node.store.run(),
         run_index_flusher(node.store, node.tasks, node.shrink_index_wal),
         watch_reserve(node.reserve, node.tasks),
-        _measure_upgrade(node.tasks, SqliteIndexReader(node.directory.index)),
+        measure_upgrade(node.tasks, SqliteIndexReader(node.directory.index)),
         finish_user_conversion(
             node.tasks,
             node.store,
@@ -203,7 +182,7 @@ async def _run(node: NodeParts, settings: Settings) -> None:
             )
         )
         jobs.append(report_outages(node.tasks, member.log))
-        jobs.append(_measure_quorum(node.tasks, member.log))
+        jobs.append(measure_quorum(node.tasks, member.log.view))
         version = node.directory.read_identity().announced_version
         name = settings.cluster.node_id
         known_versions = KnownVersions(name, member.log, member.versions, version)

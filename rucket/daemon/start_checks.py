@@ -22,6 +22,7 @@ from rucket.daemon.preflight import (
     check_open_files,
     check_tls,
 )
+from rucket.daemon.wiring.database import check_metadata_mode
 from rucket.daemon.wiring.replicated_log import shared_sealing_key
 from rucket.datadir.access import (
     LOCK_NAME,
@@ -73,6 +74,7 @@ def check_data(settings: Settings) -> None:
     """
     check_ownership(settings.storage.data_dir)
     check_node_devices(settings.storage)
+    check_metadata_mode(settings)
     if not settings.cluster.is_enabled:
         check_standalone(settings.storage.directory, OsDisk())
     check_encryption_keys(settings)

@@ -16,10 +16,10 @@ from rucket.state.rules.user_conversion import has_users_to_convert
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.ports.commits import Committer
     from rucket.ports.index import IndexReader
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
-    from rucket.store.store import Store
 
 _POLL_INTERVAL_S: Final = 1.0
 _PAUSE_S: Final = 0.1
@@ -29,7 +29,11 @@ _logger = logging.getLogger(__name__)
 
 
 async def finish_user_conversion(
-    tasks: Tasks, store: Store, index: IndexReader, random: Random, is_leader: Callable[[], bool]
+    tasks: Tasks,
+    store: Committer,
+    index: IndexReader,
+    random: Random,
+    is_leader: Callable[[], bool],
 ) -> None:
     """Commits conversion batches while this node is the leader, until all users are converted."""
     while True:

@@ -19,8 +19,9 @@ ID_SIZE_BYTES: Final = 16
 _FORMAT: Final = DocumentFormat[Mark](
     DATABASE_FORMAT_VERSION,
     "database",
-    lambda mark: mark._asdict()
-    | {"cluster_id": mark.cluster_id.hex(), "term_id": mark.term_id.hex()},
+    lambda mark: (
+        mark._asdict() | {"cluster_id": mark.cluster_id.hex(), "term_id": mark.term_id.hex()}
+    ),
     lambda content: Mark(
         bytes.fromhex(content["cluster_id"]),
         int(content["term"]),

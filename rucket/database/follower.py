@@ -56,7 +56,9 @@ class Follower:
         while True:
             before = copy.mark
             own = dict.fromkeys((self._bound, before), "this node")
-            head, batches, rows = await self._tasks.run_blocking(self._read, before, witnesses | own)
+            head, batches, rows = await self._tasks.run_blocking(
+                self._read, before, witnesses | own
+            )
             if copy.mark != before and head.mark.term != before.term:
                 continue  # The old writer sent changes that the new term may lack.
             if rows is not None and head.mark.position >= copy.mark.position:

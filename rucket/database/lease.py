@@ -54,4 +54,6 @@ class LeaseWatch:
         if head.writer == self._name or (is_good_writer and (head.is_yielding or not head.writer)):
             return True
         lease_s = LEASE_S if head.writer in reachable else UNREACHABLE_LEASE_S
-        return self._requested_s - self.changed_s > lease_s + (0 if is_good_writer else RELUCTANCE_S)
+        return self._requested_s - self.changed_s > lease_s + (
+            0 if is_good_writer else RELUCTANCE_S
+        )

@@ -25,8 +25,12 @@ from rucket.database.messages import Proposal, encode_message
 from rucket.database.peers import Peers
 from rucket.database.proposals import PendingProposals
 from rucket.database.writer import Origin
-from rucket.model.errors import MajorityLostError, OperatingError, StorageFullError
-from rucket.model.errors import UnknownFormatError
+from rucket.model.errors import (
+    MajorityLostError,
+    OperatingError,
+    StorageFullError,
+    UnknownFormatError,
+)
 from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.state.commands import MalformedCommandError, decode_command, encode_command
@@ -69,7 +73,9 @@ class DatabaseStore:
     replay_s = 0.0
     """Nothing is replayed after a power failure."""
 
-    def __init__(self, name: str, configured: Collection[str], bound: Mark, ports: NodePorts) -> None:
+    def __init__(
+        self, name: str, configured: Collection[str], bound: Mark, ports: NodePorts
+    ) -> None:
         self._name, self._ports, self._tasks, self._clock = name, ports, ports.tasks, ports.clock
         self._copy = LocalCopy(ports.index, bound, ports.check_rows, ports.reserve)
         self._follower = Follower(ports.database, self._copy, bound, ports.tasks)
@@ -213,7 +219,9 @@ class DatabaseStore:
         now_s = self._clock.monotonic_s()
         self._lease.observe(head, requested_s, now_s)
         self._has_majority = peers.is_majority(marks)
-        self._is_confirmed = self._has_majority or (self._is_confirmed and self._name in peers.nodes)
+        self._is_confirmed = self._has_majority or (
+            self._is_confirmed and self._name in peers.nodes
+        )
         if self._failure or self._has_route():
             self._routed_s = now_s
         self._failure = None
@@ -326,7 +334,9 @@ class DatabaseStore:
         peers, is_ready = self._peers, self.is_ready()
         leader = self._lease.writer if is_ready and self._has_majority else ""
         roles = dict.fromkeys((self._name, *peers.connections), "follower") | {leader: "leader"}
-        clocks = {name: round(it.milliseconds) for name, it in peers.cluster_clock.deviations.items()}
+        clocks = {
+            name: round(it.milliseconds) for name, it in peers.cluster_clock.deviations.items()
+        }
         members = tuple(
             MemberView(name, roles.get(name, UNREACHABLE), None, clock_ms=clocks.get(name))
             for name in sorted(peers.nodes)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import logging
-from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from rucket.model.errors import OperatingError
-from rucket.ports.database import KeyRange
 from rucket.store.log_cursors import StreamLogRetention
 
 if TYPE_CHECKING:
@@ -71,9 +69,10 @@ class LogTrimmer:
         head, batches = self._database.log_sizes(self._trimmed, BATCHES_PER_STEP)
         if not batches:
             return False
-        oldest, (first, _, start_bytes) = _OldestBatches(head.log_bytes, batches), batches[0]
-        kept_bytes = max(self._kept_bytes, head.log_bytes - start_bytes - _BYTES_PER_STEP)
-        needed = oldest.oldest_record_within(kept_bytes)
+        first, _, start_bytes = batches[0]
+        count = sum(at < start_bytes + _BYTES_PER_STEP for _, _, at in batches)
+        oldest = _OldestBatches(head.log_bytes, batches[: count + 1])
+        needed = oldest.oldest_record_within(self._kept_bytes)
         if needed > first:
             streams = StreamLogRetention(self._open_index, oldest, *self._backlogs)
             needed = min(needed, streams.first_needed() or needed)

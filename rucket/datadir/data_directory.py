@@ -6,6 +6,7 @@
     rucket.json          format_version, node ID, creation time and a checksum
     keys/sealing.key     the 32-byte key that encrypts secrets, unless one is configured
     keys/encryption.json the IDs of the master keys that objects may be encrypted under
+    database.json        the database that stores the metadata, instead of wal/ and checkpoints/
     wal/                 the write-ahead log
     wal-repaired/        a new log that `rucket repair log` is writing
     wal-replaced/        old segments that a repair has moved aside
@@ -114,6 +115,7 @@ class DataDirectory:
         self._disk = disk
         self.root = root
         self.log = posixpath.join(root, "wal")
+        self.database_binding = posixpath.join(root, "database.json")
         self.repaired_log = posixpath.join(root, "wal-repaired")
         self.replaced_logs = posixpath.join(root, "wal-replaced")
         self.raft_log = posixpath.join(root, "consensus")

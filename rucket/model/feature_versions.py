@@ -45,3 +45,5 @@ RECORDED_PURGES_VERSION: Final = 6  # The index records which tombstones may hav
 RETURNED_VERSIONS_VERSION: Final = 6  # A region records when its own versions come back.
 REVIVAL_VERSION: Final = 6  # `MergeVersion` may carry the state of a bucket.
 TAG_TIMES_VERSION: Final = 6  # A tag change that may start replication has a timestamp.
+
+DATABASE_VERSION: Final = 6  # A data directory can be bound to a metadata database.

@@ -86,7 +86,7 @@ class QuorumMetrics:
         self._is_ready.set(view.is_ready)
         self._term.set(view.term)
         voters = [member for member in view.members if member.is_voter]
-        self._voters.set(len(voters))
+        self._voters.set(len(voters) if view.uses_raft else math.nan)
         self._reachable_voters.set(sum(each.role != UNREACHABLE for each in voters))
         members = {member.name: member for member in view.members}
         self._seen |= members.keys()

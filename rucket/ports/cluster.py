@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
@@ -64,6 +64,33 @@ class ClusterView(msgspec.Struct, frozen=True):
     upgrade: str = ""
     out: tuple[str, ...] = ()
     maintenance: dict[str, int] = {}
+
+    @property
+    def uses_raft(self) -> bool:
+        """False if the cluster has terms but no voters, because a database stores its metadata."""
+        return not self.term or any(member.is_voter for member in self.members)
+
+
+class Membership(Protocol):
+    """The part of a node process that knows the other nodes and the leader."""
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this node believes itself to be the leader."""
+        ...
+
+    @property
+    def members(self) -> frozenset[str]:
+        """The names of the nodes that can become the leader."""
+        ...
+
+    def set_nodes(self, nodes: Iterable[ClusterNode]) -> None:
+        """Updates the nodes of the cluster."""
+        ...
+
+    def view(self) -> ClusterView:
+        """Returns this node's view of the cluster."""
+        ...
 
 
 class NodeWork(msgspec.Struct, frozen=True, array_like=True):

@@ -8,6 +8,14 @@ if TYPE_CHECKING:
     from rucket.model.records import Record
 
 
+class Committer(Protocol):
+    """Submits commands from within the node process."""
+
+    async def commit(self, command: Record) -> Record:
+        """See `Commits.commit`."""
+        ...
+
+
 class Commits(Protocol):
     """Submits commands from a gateway to the log."""
 

@@ -207,8 +207,8 @@ class Database(DatabaseReader, Protocol):
         """Deletes the batches that end between `first` and `last` if the term is current."""
         ...
 
-    def report_rollback(self, term_id: bytes, below: int) -> bool:
-        """Sets `Status.ROLLED_BACK` if the term is current and the position is less than `below`."""
+    def report_rollback(self, below: Mark) -> bool:
+        """Sets `Status.ROLLED_BACK` if the database is in the term of `below`, but behind it."""
         ...
 
     def load(self, cluster_id: bytes, rows: Mapping[bytes, StoredRow | None]) -> bool:

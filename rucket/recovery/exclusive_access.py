@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.access import DataDirectoryInUseError, prepare_data_directory
 from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, DataDirectoryError
 
@@ -18,12 +19,16 @@ if TYPE_CHECKING:
 
 @contextmanager
 def offline(
-    data_dir: Path, advice: str = "This command cannot run while the server is running"
+    data_dir: Path,
+    advice: str = "This command cannot run while the server is running",
+    *,
+    is_any_mode: bool = False,
 ) -> Iterator[None]:
     """Locks a data directory for the duration of the context.
 
     Args:
         advice: advice for the operator if a server is running on the directory.
+        is_any_mode: whether the command also supports a node whose metadata is in a database.
 
     Raises:
         ConfigurationError: the path is not a data directory, or a server is using it.
@@ -40,6 +45,8 @@ def offline(
     try:
         with suppress(CorruptionError, FileNotFoundError):  # reported by callers that need it
             DataDirectory(str(data_dir), OsDisk()).read_identity()
+        if not is_any_mode:
+            require_embedded_mode(DataDirectory(str(data_dir), OsDisk()))
         yield
     finally:
         os.close(lock_descriptor)

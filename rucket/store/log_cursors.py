@@ -130,6 +130,14 @@ class ClosableIndex(IndexReader, Protocol):
         ...
 
 
+class MeasuredLog(Protocol):
+    """A log that knows the sizes of its records."""
+
+    def oldest_record_within(self, size_bytes: int, /) -> int:
+        """Returns the first record to keep if about `size_bytes` of the log are kept."""
+        ...
+
+
 class StreamLogRetention:
     """Reports which part of the WAL the streams still need.
 
@@ -143,7 +151,7 @@ class StreamLogRetention:
     def __init__(
         self,
         open_index: Callable[[], ClosableIndex],
-        log: Wal,
+        log: MeasuredLog,
         backlog_bytes_max: int,
         backlog_overrides: Mapping[str, int] = MappingProxyType({}),
     ) -> None:

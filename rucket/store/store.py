@@ -452,11 +452,11 @@ class Store:
 
     def request_sync(self, done: Callable[[OperatingError | None], None]) -> None:
         """Syncs the log in the background, and then calls `done` with None or with the error."""
-        self._tasks.spawn(_notify(self.sync(), done), "sync")
+        self._tasks.spawn(notify_when_done(self.sync(), done), "sync")
 
     def request_barrier(self, done: Callable[[OperatingError | None], None]) -> None:
         """Runs a read barrier, then calls `done` with None or with the error."""
-        self._tasks.spawn(_notify(self.read_barrier(), done), "read-barrier")
+        self._tasks.spawn(notify_when_done(self.read_barrier(), done), "read-barrier")
 
     async def flush(self) -> None:
         """Makes the index durable and truncates the log prefix that is no longer needed.
@@ -493,7 +493,10 @@ class Store:
         self._log.discard_before(min([durable + 1, *bounds]))
 
 
-async def _notify(awaited: Awaitable[None], done: Callable[[OperatingError | None], None]) -> None:
+async def notify_when_done(
+    awaited: Awaitable[None], done: Callable[[OperatingError | None], None]
+) -> None:
+    """Awaits an operation, and then calls `done` with None or with the error."""
     try:
         await awaited
     except OperatingError as error:

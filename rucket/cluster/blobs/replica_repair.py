@@ -82,11 +82,10 @@ if TYPE_CHECKING:
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
-    from rucket.ports.log import LogEntry
+    from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.replicas import BlobPeer, ReplicaStore
     from rucket.ports.threads import Lock
     from rucket.store.log_cursors import LogCursors
-    from rucket.store.wal.tail import LogTail
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -137,7 +136,7 @@ class RepairPorts:
     local: ReplicaStore
     members: Members
     index: IndexReader
-    log: LogTail
+    log: LogReader
     cursors: LogCursors
     observer: RepairMetrics
     clock: Clock

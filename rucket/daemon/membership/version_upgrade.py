@@ -16,12 +16,12 @@ from rucket.state.rows import cluster_nodes
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rucket.cluster.log.replicated_log import ReplicatedLog
     from rucket.model.records import ClusterNode
+    from rucket.ports.cluster import Membership
+    from rucket.ports.commits import Committer
     from rucket.ports.index import IndexReader
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
-    from rucket.store.store import Store
 
 POLL_INTERVAL_S: Final = 1.0
 
@@ -29,7 +29,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def raise_standalone_version(
-    store: Store, index: IndexReader, random: Random, version: int = NEWEST_CLUSTER_VERSION
+    store: Committer, index: IndexReader, random: Random, version: int = NEWEST_CLUSTER_VERSION
 ) -> None:
     """Raises the cluster version of a standalone server to `version`."""
     with index.snapshot() as snapshot:
@@ -48,13 +48,13 @@ class KnownVersions:
     """
 
     name: str
-    log: ReplicatedLog
+    log: Membership
     versions: Mapping[str, int]
     version: int = NEWEST_CLUSTER_VERSION
 
 
 async def raise_version_in_cluster(
-    tasks: Tasks, store: Store, index: IndexReader, random: Random, node: KnownVersions
+    tasks: Tasks, store: Committer, index: IndexReader, random: Random, node: KnownVersions
 ) -> None:
     """Runs until the cluster version that this node supports is active.
 

@@ -26,6 +26,7 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
+from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.regions import build_peers, connect_regions
 from rucket.daemon.wiring.replicas import ClusterParts, connect_cluster
 from rucket.daemon.wiring.replicated_log import (
@@ -94,7 +95,6 @@ from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode
 from rucket.store.wal.reader import log_extent
 from rucket.store.wal.segment_files import segment_names
-from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from rucket.store.watermark_files import WatermarkFile, WatermarkFiles
 from rucket.wire.s3.server_access_log import ServerAccessLog
@@ -231,6 +231,14 @@ def build_prefetcher(index_path: str, tasks: AsyncioTasks) -> prefetching.RowPre
     return prefetching.RowPrefetcher(reader.read, tasks, clock, disk_read_count)
 
 
+def backlog_overrides(settings: Settings) -> dict[str, int]:
+    """Returns the backlog limits of the streams that have their own setting."""
+    return {
+        EVENTS: settings.events.backlog_bytes_max,
+        NOTIFICATIONS: settings.notifications.backlog_bytes_max,
+    }
+
+
 def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
     """Creates the data directory if necessary and builds the node's components without starting
     them.
@@ -281,10 +289,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
                 partial(SqliteIndexReader, directory.index),
                 log,
                 settings.storage.wal.stream_backlog_bytes_max,
-                {
-                    EVENTS: settings.events.backlog_bytes_max,
-                    NOTIFICATIONS: settings.notifications.backlog_bytes_max,
-                },
+                backlog_overrides(settings),
             ),
         ],
         CheckpointSource(disk, directory.checkpoints) if has_deferred_sync else None,
@@ -340,7 +345,7 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
     node_name = shared.settings.node_id if cluster is None else settings.cluster.node_id
     context = GatewayContext(
         **{each.name: getattr(shared, each.name) for each in fields(shared) if each.init},
-        open_log=partial(LogTail, OsDisk(), directory.log),
+        open_log=partial(open_log, settings),
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
         has_declared_state=DECLARATIONS.allows_readiness,

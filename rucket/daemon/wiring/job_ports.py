@@ -65,7 +65,8 @@ class JobPorts:
     def open_follower(self) -> FollowerPorts:
         """Opens dedicated connections and a dedicated thread for a consumer of the log."""
         context, resources = self.context, self.resources
-        index, tail = resources.open_index(), resources.open_log()
-        log = tail if self.cluster is None else ClusterLogReader(tail, self.cluster.members)
+        index, log = resources.open_index(), resources.open_log()
+        if self.cluster is not None and not resources.settings.database.is_enabled:
+            log = ClusterLogReader(log, self.cluster.members)
         tasks = resources.create_tasks(1)
         return FollowerPorts(index, log, context.commits, tasks, context.clock, context.random)

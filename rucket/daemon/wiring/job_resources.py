@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rucket.ports.audit import AuditSink
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.http_peer import HttpPeer
+    from rucket.ports.log import LogReader
     from rucket.ports.notifications import MessageSink
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
@@ -70,7 +71,7 @@ class JobResources(ExitStack):
         self.callback(resource.close)
         return resource
 
-    def open_log(self) -> LogTail:
+    def open_log(self) -> LogReader:
         """Opens a dedicated log reader for a job."""
         return self.register(LogTail(self.disk, self.directory.log))
 

@@ -124,7 +124,11 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         build_garbage_job(settings, ports),
         orphans_job(context),
         *build_compactions(settings, ports, throttle, governor),
-        build_checkpoints(settings, ports.commits, throttle, resources),
+        *(
+            []  # The database has its own checkpoints.
+            if settings.database.is_enabled
+            else [build_checkpoints(settings, ports.commits, throttle, resources)]
+        ),
         build_lifecycle_job(settings, ports, streams),
         build_log_delivery(context, resources).job(),
         *replication,

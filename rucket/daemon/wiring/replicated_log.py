@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.datadir.data_directory import DataDirectory
     from rucket.ports.clock import Clock
-    from rucket.ports.cluster import ClusterView
+    from rucket.ports.cluster import ClusterView, Membership
     from rucket.ports.disk import Disk
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
@@ -76,8 +76,8 @@ def shared_sealing_key(cluster: ClusterSettings) -> bytes | None:
 
 
 @dataclass(frozen=True, slots=True)
-class ReplicatedLogParts:
-    """The replicated log and the state needed to open it.
+class MemberParts:
+    """What a node process knows about its peers.
 
     Attributes:
         versions: the cluster version that each peer announced in its last handshake.
@@ -87,9 +87,8 @@ class ReplicatedLogParts:
 
     versions: Mapping[str, int]
     newest_versions: Mapping[str, int]
-    log: ReplicatedLog
+    log: Membership
     addresses: dict[str, Address]
-    paths: SnapshotPaths
 
     def update(self, cluster: KnownCluster) -> None:
         """Updates the node list of the running log."""
@@ -109,6 +108,14 @@ class ReplicatedLogParts:
             replace(member, newest_version=known.get(member.name, 0)) for member in view.members
         ]
         return replace(view, members=tuple(members))
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicatedLogParts(MemberParts):
+    """The replicated log and the state needed to open it."""
+
+    log: ReplicatedLog
+    paths: SnapshotPaths
 
 
 def build_member_log(

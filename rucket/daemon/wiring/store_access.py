@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.discovery import with_members
 from rucket.daemon.wiring.build import build_maintenance
+from rucket.daemon.wiring.database import check_metadata_mode
 from rucket.datadir.access import LOCK_NAME, is_in_use
 from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.disk.os_disk import OsDisk
@@ -52,6 +53,7 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
             f"the server on {data_dir} is a cluster node, but the settings have no [cluster] "
             "section. Pass the node's configuration file with -c"
         )
+    check_metadata_mode(settings)
     settings = with_members(settings.with_encryption_keys(), SystemClock(), time.sleep)
     parts = build_maintenance(settings, None, _THREAD_COUNT)
     parts.commits.start()

@@ -11,6 +11,7 @@ from rucket.backup.cluster_backup import open_target
 from rucket.daemon.notification_sinks import create_sink
 from rucket.daemon.wiring.audit import open_audit_sinks
 from rucket.daemon.wiring.checkpoints import CheckpointThrottle, file_size_bytes
+from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.datadir.gc_lock import GcLock
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from rucket.net.region_client import RegionClient
     from rucket.ports.audit import AuditSink
     from rucket.ports.backup_target import BackupTarget
+    from rucket.ports.log import LogReader
     from rucket.ports.tasks import Tasks
 
 
@@ -67,6 +69,10 @@ class SystemResources(JobResources):
         create = self.settings.tracing.create_tasks if is_traced else AsyncioTasks
         tasks = create(thread_count)
         return self.register(tasks) if is_awaited else tasks
+
+    @override
+    def open_log(self) -> LogReader:
+        return self.register(open_log(self.settings))
 
     @override
     def index_size_bytes(self) -> int:

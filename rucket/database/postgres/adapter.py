@@ -61,7 +61,9 @@ class _Rows(RowSource):
         """Returns the head and the other columns, sorted."""
         result = self._execute(statement, parameters)
         if not result.ntuples:
-            raise DatabaseUnavailableError("the table rucket_head in the metadata database is empty")
+            raise DatabaseUnavailableError(
+                "the table rucket_head in the metadata database is empty"
+            )
         value, first = result.get_value, statements.HEAD_COLUMN_COUNT
         head = _decode_head([value(0, column) or b"" for column in range(first)])
         if value(0, first) is None:

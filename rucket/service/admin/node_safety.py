@@ -237,7 +237,8 @@ def _mark_failed_nodes(view: ClusterView, health: Mapping[str, str]) -> ClusterV
 
 
 def _missing_raft_quorum(view: ClusterView, names: Collection[str], gone: Collection[str]) -> str:
-    voters = [member for member in view.members if member.is_voter]
+    # In a cluster without designated voters, a majority of all nodes is needed.
+    voters = [member for member in view.members if member.is_voter] or view.members
     remaining_voters = [member for member in voters if member.name not in names]
     # A voter that has lost its Raft log is reachable as a learner, and cannot vote.
     voting = [

@@ -102,6 +102,11 @@ class IndexRepair:
 
     def report_damage(self) -> str:
         """Records that the index is damaged. Returns a sentence that describes the next step."""
+        if uses_database(self._directory):
+            return (
+                "the rows are in the metadata database, so this node cannot rebuild them. Fail "
+                "over to an intact standby, or restore a backup"
+            )
         is_repeated = self.state in (RepairState.REBUILT, RepairState.FAILED)
         state = RepairState.FAILED if is_repeated else self.state or RepairState.FOUND
         try:
@@ -195,9 +200,6 @@ class IndexRepair:
         if self.state is not RepairState.REQUESTED:
             return False
         self._store(RepairState.REBUILT)  # First, so that a rebuild that crashes is not repeated.
-        if uses_database(self._directory):  # The node process copies the small tables again.
-            record_damage(self._directory, self._disk, includes_log=False)
-            return True
         _logger.warning("Rebuilding the damaged index from the write-ahead log.")
         try:
             position = self._rebuild()
@@ -244,6 +246,6 @@ class IndexRepair:
 def _cluster_blocker(view: ClusterView) -> str:
     voters = [member for member in view.members if member.is_voter]
     other_voters = [each for each in voters if each.name != view.node and each.role != UNREACHABLE]
-    if view.leader and (len(other_voters) * 2 > len(voters) or not view.uses_raft):
+    if view.leader and len(other_voters) * 2 > len(voters):
         return ""
     return "the cluster has no quorum without this node. Start the voters that are down"

@@ -53,7 +53,7 @@ def check_rows(gateway: ServiceContext, may_be_lost: Collection[BlobId] = ()) ->
     Raises:
         RowsDisagreeError: something doesn't fit.
     """
-    with gateway.index.snapshot() as snapshot:
+    with (gateway.offloading_index or gateway.index).snapshot() as snapshot:
         for _, value in snapshot.scan(Table.BUCKETS, b"", None, _ROW_COUNT_MAX):
             _check_bucket(snapshot, BUCKET.decode(value))
         needed = needed_blobs(snapshot)

@@ -12,6 +12,7 @@ from rucket.cli.admin.options import Format, print_json, print_table
 from rucket.cli.inspection.values import printable, time_of, to_json_line
 from rucket.cli.server_options import DataDirOption
 from rucket.config.sources import load_settings
+from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
@@ -69,6 +70,7 @@ def inspect_index(
     """Show rows of the index."""
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
     chosen = None if table is None else _table(table)
+    require_embedded_mode(directory)
     with closing(SqliteIndexReader(directory.index, is_read_only=True)) as index:
         if dump is not None:
             _dump(index, dump)

@@ -75,7 +75,14 @@ class ClusterLogReader(LogReader):
 def read_for_peers(
     disk: Disk, directory: str, open_index: Callable[[], ClosableIndex], after: int
 ) -> Sequence[LogEntry]:
-    """Serves another node's request for the WAL records after the given sequence number.
+    """Calls `read_log_for_peers` with the WAL in `directory`."""
+    return read_log_for_peers(lambda: LogTail(disk, directory), open_index, after)
+
+
+def read_log_for_peers(
+    open_log: Callable[[], LogReader], open_index: Callable[[], ClosableIndex], after: int
+) -> Sequence[LogEntry]:
+    """Serves another node's request for the log records after the given sequence number.
 
     This call blocks.
 
@@ -87,7 +94,7 @@ def read_for_peers(
         applied, _ = applied_position(snapshot)
     if after >= applied:
         raise LogPositionLostError(after, applied + 1)
-    with closing(LogTail(disk, directory)) as tail:
+    with closing(open_log()) as tail:
         entries = tail.read(after, applied, _CHUNK_SIZE_BYTES)
     size_bytes, count = 0, 0
     for entry in entries:

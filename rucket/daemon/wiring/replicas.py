@@ -22,18 +22,18 @@ from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.gc_watermark import node_watermark
-from rucket.cluster.log.history_reader import read_for_peers
+from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.monitoring_files import MonitoringFiles
 from rucket.datadir.run_files import absent_replicas_file, jobs_file, repair_work_file
 from rucket.devices.node_devices import DeviceWatch
-from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import PacedCompaction
 from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.bind_address import parse_bind_address
@@ -203,7 +203,7 @@ async def serve_replicas(
         watermark_hlc,
         repair_work_file(directory).read,
         partial(total_disk_usage, DeviceWatch(str(settings.storage.data_dir))),
-        partial(read_for_peers, OsDisk(), directory.log, open_index),
+        partial(read_log_for_peers, partial(open_log, settings), open_index),
         jobs_file(directory).read,
         partial(permit_peer_deletion, context),
         GroupDigestVerifier(local, lambda: closing(open_index())),

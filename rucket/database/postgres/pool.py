@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 import threading
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
@@ -16,7 +17,6 @@ from rucket.database.postgres.connection import (
     NoResponseError,
     one_line,
 )
-from rucket.model.bind_address import BindAddress
 from rucket.model.errors import ConfigurationError
 from rucket.net.metadata_addresses import is_metadata_address
 from rucket.ports.database import DatabaseUnavailableError
@@ -31,6 +31,7 @@ _SAFE_SETTINGS: Final = {
     "full_page_writes": ("on",),
     "synchronous_commit": ("on", "remote_apply"),
 }
+_LOOPBACK: Final = re.compile(r"localhost|::1|127(\.\d+){3}")
 _HOST_LISTS: Final = ("host", "hostaddr", "port")
 
 
@@ -50,7 +51,7 @@ def connection_parameters(url: str, timeout_s: float) -> dict[str, str]:
         raise ConfigurationError(
             "database.url names a cloud metadata service, which Rucket never contacts"
         )
-    is_local = all(BindAddress(host, 1).is_loopback for host in hosts)
+    is_local = all(map(_LOOPBACK.fullmatch, hosts))
     return {
         "sslmode": "prefer" if is_local else "verify-full",
         "connect_timeout": str(math.ceil(timeout_s)),

@@ -37,7 +37,11 @@ CREATE TABLE rucket_log (
     changes bytea NOT NULL
 );
 CREATE UNIQUE INDEX rucket_log_by_entry ON rucket_log (last_entry ASC);
-CREATE TABLE rucket_terms (term bigint PRIMARY KEY, term_id bytea NOT NULL, applied bigint NOT NULL);
+CREATE TABLE rucket_terms (
+    term bigint PRIMARY KEY,
+    term_id bytea NOT NULL,
+    applied bigint NOT NULL
+);
 INSERT INTO rucket_head (id, format_version, cluster_id, owner, status)
     VALUES (1, %d, decode('%s', 'hex'), decode('%s', 'hex'), '%s')
 """
@@ -55,7 +59,7 @@ SET enable_bitmapscan = off;
 SET jit = off;
 SET plan_cache_mode = force_generic_plan
 """
-"""The planner settings keep a plan that was made for an empty table efficient as the table grows."""
+"""The planner settings keep a plan for an empty table efficient as the table grows."""
 
 DESCRIBE_TABLE: Final = b"""
 SELECT relpersistence = 'p',
@@ -192,8 +196,9 @@ fence AS (
 LOAD: Final = _WRITE_ROWS % _LOAD
 
 TRIM_LOG: Final = b"""
-DELETE FROM rucket_log WHERE last_entry BETWEEN $2::bigint AND $3::bigint
-    AND EXISTS (SELECT 1 FROM rucket_head WHERE id = 1 AND status = 'active' AND term_id = $1::bytea)
+DELETE FROM rucket_log WHERE last_entry BETWEEN $2::bigint AND $3::bigint AND EXISTS (
+    SELECT 1 FROM rucket_head WHERE id = 1 AND status = 'active' AND term_id = $1::bytea
+)
 """
 
 REPORT_ROLLBACK: Final = b"""

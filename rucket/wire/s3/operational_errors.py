@@ -10,10 +10,12 @@ from __future__ import annotations
 from typing import Final
 
 from rucket.model import errors
+from rucket.ports.database import DatabaseUnavailableError
 
 _TRANSIENT_MESSAGES: Final[dict[type[errors.OperatingError], str]] = {
     errors.StorageFullError: "There is not enough free space to store this data. Reads still work.",
     errors.DeviceUnavailableError: "A storage device is unavailable. Please try again later.",
+    DatabaseUnavailableError: "The metadata database is unavailable. Please try again later.",
     errors.KeyServiceUnavailableError: ("The KMS is unavailable. Please try again later."),
     errors.MajorityLostError: (
         "Too few nodes of this cluster are reachable. Please try again later."

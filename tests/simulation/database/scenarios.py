@@ -1,0 +1,127 @@
+"""Directed scenarios for the fence, for uncertain commits and for a database that loses commits."""
+
+from contextlib import contextmanager
+
+from rucket.database.batches import encode_batch
+from rucket.database.preparation import Preparer
+from rucket.ports.log import LogEntry
+from tests.simulation.cluster import scenarios
+from tests.simulation.cluster.faults import block
+from tests.simulation.cluster.limits import ORPHAN_INTERVAL_S
+from tests.simulation.cluster.plan import Plan
+from tests.simulation.consensus.cluster import replaced
+from tests.simulation.workload import KEYS
+
+
+async def frozen_writer(cluster):
+    """The writer freezes between computing and committing a batch, and resumes in a later term."""
+    writer, prepare = cluster.leader, Preparer.prepare
+    process = writer.node.process
+
+    def prepare_and_freeze(*arguments):
+        prepared = prepare(*arguments)
+        if cluster.scheduler.current_process is process:
+            process.pause()
+        return prepared
+
+    cluster.avoided.add(writer.name)
+    with replaced(Preparer, "prepare", prepare_and_freeze):
+        await cluster.write_all(KEYS[:2])
+    await cluster.write_all(KEYS[:2])
+    process.resume()
+    cluster.avoided.clear()
+    await cluster.read_all()
+
+
+async def uncertain_commits(cluster):
+    """A write succeeds at its first attempt, however the commit's statement fails."""
+    for fault in ("unanswered", "late", "lost") * 2:
+        cluster.server.next_append = fault
+        assert await cluster.new_loader().write(KEYS[0])
+
+
+async def isolated_writer(cluster):
+    """A writer that reaches only the database yields to the other nodes."""
+    writer = cluster.leader.name
+    for other in sorted(cluster.nodes.keys() - {writer}):
+        block(cluster, writer, other)
+        block(cluster, other, writer)
+    cluster.avoided.add(writer)
+    await cluster.write_all(KEYS[:2])
+    cluster.blocked.clear()
+    cluster.avoided.clear()
+
+
+@contextmanager
+def _restored(cluster, backup):
+    """Restores a backup, and later the newest state. The checker keeps the lost blobs live."""
+    server, newest = cluster.server, cluster.server.data.backup()
+    data, observers = server.data, (server.data.on_append, server.data.file.on_commit)
+    data.on_append = data.file.on_commit = lambda *_: None
+    data.restore(backup)
+    cluster._age_orphans()
+    yield
+    data.restore(newest)
+    data.on_append, data.file.on_commit = observers
+    for node in cluster.nodes.values():
+        node.resume()
+
+
+async def _until_all_have_stopped(cluster):
+    nodes = cluster.nodes.values()
+    await cluster.until(lambda: all(it.has_detected_rollback for it in nodes), "stop of all nodes")
+
+
+async def _write_after_backup(cluster):
+    backup = cluster.server.data.backup()
+    await cluster.write_all(KEYS)
+    return backup
+
+
+async def rollback(cluster):
+    """The database loses commits while the nodes are running."""
+    with _restored(cluster, await _write_after_backup(cluster)):
+        await _until_all_have_stopped(cluster)
+
+
+async def other_history(cluster):
+    """The restored database has passed the old position and term when the nodes start again."""
+    backup = await _write_after_backup(cluster)
+    await cluster.sleep(1.5)
+    for node in cluster.nodes.values():
+        node.halt()
+        node.cut_power()
+    while backup.head.mark.position <= cluster.server.data.head.mark.position:
+        backup.begin_term(backup.head.mark, cluster.random.randbytes(16), "")
+        entry = LogEntry(backup.head.mark.position + 1, 0, b"")
+        backup.append(backup.head.mark, encode_batch([entry], {}), {})
+    with _restored(cluster, backup):
+        for node in cluster.nodes.values():
+            node.resume()
+        await _until_all_have_stopped(cluster)
+
+
+async def unaware_node(cluster):
+    """A node stores the blobs of the lost commits, has never seen those commits, and runs alone."""
+    unaware = next(node for node in cluster.nodes.values() if node is not cluster.leader)
+    others = [node for node in cluster.nodes.values() if node is not unaware]
+    cluster.server.cut_off.add(unaware.name)
+    cluster.avoided.add(unaware.name)
+    backup = await _write_after_backup(cluster)
+    for node in cluster.nodes.values():
+        node.halt()
+    with _restored(cluster, backup):
+        cluster.server.cut_off.clear()
+        unaware.resume()
+        await cluster.sleep(5 * ORPHAN_INTERVAL_S)
+        for node in others:
+            node.resume()
+        await _until_all_have_stopped(cluster)
+    cluster.avoided.clear()
+
+
+_STEPS = (frozen_writer, uncertain_commits, isolated_writer, rollback, other_history, unaware_node)
+SCENARIOS = {
+    **{it.__name__.replace("_", "-"): scenarios.Scenario(Plan(3), it) for it in _STEPS},
+    **{it: scenarios.SCENARIOS[it] for it in ("growth", "power-cut", "rolling-restart")},
+}

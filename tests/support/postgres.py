@@ -1,0 +1,145 @@
+"""A private PostgreSQL server on loopback, and clusters that store their metadata in it."""
+
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import psutil
+import psycopg
+
+from rucket.config.database import TEST_SWITCH
+from tests.support.certificates import write_certificate
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.server import free_ports
+
+PASSWORD = "password of the test database"
+
+_ACCOUNT = {"user": "nobody", "group": "nogroup"} if os.geteuid() == 0 else {}
+"""PostgreSQL refuses to run as root."""
+
+
+def program(name):
+    """Returns the path of a program from Debian's package."""
+    found = sorted(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"))
+    assert found, "PostgreSQL is not installed. Run .ci/packages"
+    return found[-1]
+
+
+class Postgres:
+    """A server with TLS and passwords, which runs for the duration of a `with` block."""
+
+    def __enter__(self):
+        self.directory = Path(tempfile.mkdtemp(prefix="postgres-", dir="/tmp"))
+        self.data, self.password_file = self.directory / "data", self.directory / "password"
+        (self.port,) = free_ports(1)
+        self._process, self._user_count = None, 0
+        try:
+            self._initialize()
+            self.start()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        self.crash()
+        shutil.rmtree(self.directory)
+
+    def _initialize(self):
+        self.password_file.write_text(PASSWORD + "\n")
+        write_certificate(self.directory, "127.0.0.1")
+        (self.directory / "key.pem").chmod(0o600)
+        for path in (self.directory, *self.directory.iterdir()) if _ACCOUNT else ():
+            shutil.chown(path, **_ACCOUNT)
+        options = "--no-sync --no-locale -E UTF8 -U postgres -A scram-sha-256 --pwfile password"
+        assert self._spawn("initdb", *options.split()).wait() == 0, self._log()
+        with (self.data / "postgresql.conf").open("a") as file:
+            file.write(
+                f"listen_addresses = '127.0.0.1'\nport = {self.port}\n"
+                "ssl = on\nssl_cert_file = '../cert.pem'\nssl_key_file = '../key.pem'\n"
+                "max_connections = 200\nunix_socket_directories = ''\n"
+            )
+
+    def _spawn(self, name, *arguments):
+        with (self.directory / "log").open("ab") as log:
+            command = [program(name), "-D", self.data, *arguments]
+            return subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log, **_ACCOUNT)
+
+    def _log(self):
+        return (self.directory / "log").read_text()
+
+    def start(self):
+        self._process = self._spawn("postgres")
+
+        def responds():
+            assert self._process.poll() is None, self._log()
+            return self.execute("SELECT 1")
+
+        wait_until(responds, "PostgreSQL responds", retry_on=(psycopg.OperationalError,))
+
+    def crash(self):
+        """Stops the server without a checkpoint."""
+        if self._process is not None:
+            self._process.send_signal(signal.SIGQUIT)
+            self._process.wait()
+
+    @contextmanager
+    def frozen(self):
+        """Suspends all processes of the server, which keeps its connections open."""
+        parent = psutil.Process(self._process.pid)
+        parent.suspend()
+        children = parent.children()
+        try:
+            for child in children:
+                with suppress(psutil.NoSuchProcess):
+                    child.suspend()
+            yield
+        finally:
+            for process in (*children, parent):
+                with suppress(psutil.NoSuchProcess):
+                    process.resume()
+
+    def url(self, user="postgres"):
+        tls = f"sslmode=verify-full&sslrootcert={self.directory}/cert.pem"
+        return f"postgresql://{user}@127.0.0.1:{self.port}/postgres?{tls}"
+
+    def execute(self, statement, user="postgres"):
+        with psycopg.connect(self.url(user), password=PASSWORD, autocommit=True) as connection:
+            cursor = connection.execute(statement)
+            return cursor.fetchall() if cursor.description else None
+
+    def new_user(self):
+        """Creates an unprivileged user with an empty schema, and returns the user's name."""
+        self._user_count += 1
+        name = f"user_{self._user_count}"
+        self.execute(
+            f"CREATE USER {name} PASSWORD '{PASSWORD}'; CREATE SCHEMA AUTHORIZATION {name}"
+        )
+        return name
+
+    def settings(self, user):
+        """Returns the ``[database]`` table for a user."""
+        return {"url": self.url(user), "password_file": str(self.password_file)}
+
+
+class DatabaseCluster(Cluster):
+    """A cluster with the given ``[database]`` table. Call `allow_database` first."""
+
+    def __init__(self, directory, database, **options):
+        self.database = database
+        super().__init__(directory, **options)
+
+    def server(self, name, *new_peers):
+        server = super().server(name, *new_peers)
+        server.config["database"] = self.database
+        return server
+
+
+def allow_database(monkeypatch):
+    """Makes this process and its servers accept `database.url`."""
+    monkeypatch.setenv(TEST_SWITCH, "1")

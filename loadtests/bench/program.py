@@ -23,6 +23,7 @@ PROGRAMS = {
     "minio": "MinIO executable to compare with",
     "mc": "MinIO's client, which sets up site replication",
     "garage": "Garage executable to compare with",
+    "postgres": "PostgreSQL's server executable (default: the installed version)",
     "baseline": "another rucket executable to compare with",
 }
 

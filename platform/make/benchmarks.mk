@@ -60,6 +60,10 @@ bench-gate: .venv/installed ## Fail if requests take more CPU time than the stor
 bench-cluster: .venv/installed ## Measure a cluster's failover, repair and throughput: make bench-cluster ARGS="--minio FILE --garage FILE --report DIR"
 	@.venv/bin/python -m loadtests.bench.cluster $(ARGS)
 
+.PHONY: bench-database
+bench-database: .venv/installed ## Compare metadata in PostgreSQL with the embedded index: throughput, the writer's cost and the local size
+	@.venv/bin/python -m loadtests.bench.database $(ARGS)
+
 .PHONY: bench-growth
 bench-growth: .venv/installed ## Measure the throughput of 1 to 7 nodes with equal CPU shares, and estimate the limits of larger clusters (needs root)
 	@.venv/bin/python -m loadtests.bench.growth $(ARGS)

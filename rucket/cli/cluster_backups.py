@@ -16,6 +16,7 @@ from rucket.backup.cluster_backup import (
 )
 from rucket.cli.progress_bars import ProgressBars
 from rucket.config.backup import S3_SCHEME, check_backup_location
+from rucket.daemon.wiring.index_readers import host_of
 from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -63,6 +64,7 @@ def create_backup(
                 store_settings.backup.keep if keep is None else keep,
                 skip_damaged=skip_damaged or store_settings.backup.skip_damaged,
                 trusts_target=trusts_target,
+                host=host_of(store_settings),
             )
 
     return asyncio.run(run())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -22,12 +21,13 @@ from rucket.state.rows import BUCKET
 from rucket.store.blobs.device_preparation import read_registry, record_forgotten
 from rucket.store.blobs.device_records import DeviceUse
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
-from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndexReader
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.datadir.data_directory import DataDirectory
+    from rucket.ports.index import IndexReader
     from rucket.state.inspection.row_contents import DecodedRow
 
 _TABLES: Final = (*REFERENCING_TABLES, Table.BLOB_REFERENCES)
@@ -39,9 +39,16 @@ class DeviceAdministration(Devices):
 
     Args:
         rows_per_scan: the number of index rows scanned for each page of lost objects.
+        index: a thread-safe reader of all tables. By default, it reads the directory's index.
     """
 
-    def __init__(self, directory: DataDirectory, rows_per_scan: int = _ROWS_PER_SCAN) -> None:
+    def __init__(
+        self,
+        directory: DataDirectory,
+        rows_per_scan: int = _ROWS_PER_SCAN,
+        index: IndexReader | None = None,
+    ) -> None:
+        self._index = index or FreshIndexReader(lambda: SqliteIndexReader(directory.index))
         self._directory = directory
         self._rows_per_scan = rows_per_scan
         self._watch = DeviceWatch(directory.root)
@@ -80,10 +87,7 @@ class DeviceAdministration(Devices):
                 blob_id, number
             )
 
-        with (
-            closing(SqliteIndexReader(self._directory.index)) as index,
-            index.snapshot() as snapshot,
-        ):
+        with self._index.snapshot() as snapshot:
             rows = snapshot.scan(tables[0], position, None, self._rows_per_scan)
             buckets = (BUCKET.decode(value) for _, value in all_rows(snapshot, Table.BUCKETS))
             names = {bucket.bucket_id: bucket.name for bucket in buckets}

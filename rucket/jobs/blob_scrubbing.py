@@ -19,7 +19,7 @@ from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.work_queue import WorkQueue
 from rucket.ports.index import Table
 from rucket.state.inspection.row_scan import read_rows
-from rucket.state.rows import prefix_end, reference_count
+from rucket.state.rows import filter_referenced, prefix_end, reference_count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -109,7 +109,10 @@ class HeldBlobs:
             listed = [each for each, _ in self._list_ids(_id_before(start), BLOBS_PER_STEP)]
         listed = [each for each in listed if stop is None or each < stop]
         self._start, self._listed = start, listed
-        referenced = [each for each in listed if _is_referenced(self._index, each)]
+        try:
+            referenced = self._index.read(lambda snapshot: filter_referenced(snapshot, listed))
+        except CorruptionError:
+            referenced = [each for each in listed if _is_referenced(self._index, each)]
         return referenced, listed[-1] + b"\0" if listed else None
 
 

@@ -39,6 +39,7 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from rucket.jobs.reference_audit import ReferenceAudit
     from rucket.ports.index import Row, Snapshot
     from rucket.service.context import ServiceContext
 
@@ -73,11 +74,11 @@ def garbage_job(
     )
 
 
-def orphans_job(context: ServiceContext) -> Job:
+def orphans_job(context: ServiceContext, audit: ReferenceAudit | None = None) -> Job:
     """Returns the job that removes this node's orphan blobs."""
     return Job(
         name=JobName.ORPHANS,
-        step=until_idle(ORPHAN_INTERVAL_S, partial(remove_orphans, context)),
+        step=until_idle(ORPHAN_INTERVAL_S, partial(remove_orphans, context, audit=audit)),
         unit="blobs",
         retry_s=ORPHAN_RETRY_S,
         retry_s_max=ORPHAN_INTERVAL_S,
@@ -181,7 +182,11 @@ async def _remove(context: ServiceContext, permit: removal.Permit) -> int:
     return len(removed)
 
 
-async def remove_orphans(context: ServiceContext, candidates_max: int = CANDIDATES_MAX) -> int:
+async def remove_orphans(
+    context: ServiceContext,
+    candidates_max: int = CANDIDATES_MAX,
+    audit: ReferenceAudit | None = None,
+) -> int:
     """Scans this node's blobs once and deletes the local replicas of orphans.
 
     Nothing is deleted before cluster version 4, because older nodes would still accept a delayed
@@ -190,6 +195,7 @@ async def remove_orphans(context: ServiceContext, candidates_max: int = CANDIDAT
     Args:
         candidates_max: Approximate number of candidates to keep in memory. Each batch of candidates
             needs a search of all rows.
+        audit: Replaces that search with a scan that all nodes share, unless the scan finds damage.
 
     Returns:
         The number of blobs removed.
@@ -213,11 +219,11 @@ async def remove_orphans(context: ServiceContext, candidates_max: int = CANDIDAT
             await context.tasks.sleep(0)
         if len(candidates) >= candidates_max:
             await _catch_up(context)
-            removed += await _remove_unreferenced(context, candidates)
+            removed += await _remove_unreferenced(context, candidates, audit)
             candidates = []
     if candidates:
         await _catch_up(context)
-        removed += await _remove_unreferenced(context, candidates)
+        removed += await _remove_unreferenced(context, candidates, audit)
     return removed
 
 
@@ -233,13 +239,16 @@ def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> lis
         return removal.filter_unknown(snapshot, blob_ids)
 
 
-async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
+async def _remove_unreferenced(
+    context: ServiceContext, blob_ids: Sequence[BlobId], audit: ReferenceAudit | None
+) -> int:
     """Removes the given blobs unless a row references them.
 
     If any row is unreadable, all of the blobs are kept.
     """
     search = BlobUserSearch(context.index, blob_ids)
-    while not search.is_complete:
+    needs_search = audit is None or not await audit.confirm_counts()
+    while needs_search and not search.is_complete:
         await context.index.offload(search.scan_next)
         await context.tasks.sleep(0)
     for blob_id, users in search.users.items():

@@ -179,6 +179,7 @@ class ScrubPorts:
         may_be_unlisted: Returns whether a damaged blob could be missing from the `held` listing.
             The row scan reports such a blob if it cannot be opened.
         device_of: Returns the device that probably holds a blob. None if there is only one device.
+        scans_rows: Returns whether a new cycle includes the rows. Another node may verify them.
     """
 
     index: IndexReader
@@ -196,6 +197,7 @@ class ScrubPorts:
     held: BlobsToScrub | None = None
     may_be_unlisted: Callable[[BlobId], bool] = lambda _: False
     device_of: Callable[[BlobId], int] | None = None
+    scans_rows: Callable[[], bool] = lambda: True
 
 
 class Scrubber:
@@ -314,11 +316,14 @@ class Scrubber:
         """Verifies the next batch of rows or blobs, and reports the state of the index to the
         `IndexRepairer`. This call blocks.
         """
+        is_in_rows = cursor.stage is ScrubStage.ROWS
+        is_at_start = is_in_rows and cursor.table == min(Table) and not cursor.position
+        if is_at_start and not self._ports.scans_rows():
+            return ScrubStepResult(self._at_first_blob(cursor))
         repair = self._ports.index_repair
         if repair is None:
             return self._verify(cursor)
-        is_in_rows = cursor.stage is ScrubStage.ROWS
-        if is_in_rows and cursor.table == min(Table) and not cursor.position:
+        if is_at_start:
             self._is_index_clean = True
         try:
             result = self._verify(cursor)
@@ -340,14 +345,17 @@ class Scrubber:
             return scrub_blobs(index, blobs, cursor, self._ports.held or ReferencedBlobs(index))
         result = scrub_rows(index, self._ports.whole_blobs or blobs, cursor, self._examine)
         if result.cursor.stage is ScrubStage.BLOBS:
-            first = key_at_fraction(index, self._ports.start_fraction)
-            result.cursor = replace(result.cursor, position=first, first_blob=first)
+            result.cursor = self._at_first_blob(result.cursor)
         if cursor.table == min(Table) and not cursor.position:
             result.findings += [
                 Finding(FindingKind.INDEX, "database pages", problem)
                 for problem in self._ports.index_problems()
             ]
         return result
+
+    def _at_first_blob(self, cursor: ScrubCursor) -> ScrubCursor:
+        first = key_at_fraction(self._ports.index, self._ports.start_fraction)
+        return replace(cursor, stage=ScrubStage.BLOBS, table=0, position=first, first_blob=first)
 
     def _examine(self, blob_id: BlobId, result: ScrubStepResult) -> None:
         if self._ports.may_be_unlisted(blob_id):

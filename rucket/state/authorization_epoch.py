@@ -86,6 +86,13 @@ def advance_epoch(
     transaction.put(Table.META, AUTHORIZATION_EPOCH, value)
 
 
+def is_covered_by_epoch(table: Table, key: bytes, kinds: Mapping[int, EntityKind[Any]]) -> bool:
+    """Returns whether a row is the same in all snapshots that have the same nonzero epoch."""
+    if table is Table.META and key == AUTHORIZATION_EPOCH:
+        return True
+    return table in WATCHED_TABLES and _affects_authorization(table, key, kinds)
+
+
 def _describes_membership(table: Table, key: bytes) -> bool:
     return table is Table.REGION_NODES or (table is Table.META and key == PLACEMENT)
 

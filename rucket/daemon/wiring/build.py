@@ -27,6 +27,7 @@ from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
 from rucket.daemon.wiring.database import open_log
+from rucket.daemon.wiring.index_readers import event_loop_index, remote_index, thread_safe_index
 from rucket.daemon.wiring.regions import build_peers, connect_regions
 from rucket.daemon.wiring.replicas import ClusterParts, connect_cluster
 from rucket.daemon.wiring.replicated_log import (
@@ -86,7 +87,7 @@ from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.index.offloading_reader import OffloadingIndexReader
 from rucket.store.index.replacement import finish_replacement
-from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndex, SqliteIndexReader
+from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.read_lease import ReadLease
 from rucket.store.rebuilding import CheckpointSource
@@ -107,7 +108,7 @@ if TYPE_CHECKING:
     from rucket.net.region_client import RegionClient
     from rucket.ports.blobs import Blobs
     from rucket.ports.commits import Commits
-    from rucket.ports.index import IndexReader
+    from rucket.ports.index import IndexReader, OffloadingReader
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.index.row_versions import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
@@ -442,9 +443,9 @@ def _build_client(
         directory.check_writable,
         has_lease,
     )
-    offloading_index = None
+    offloading_index: OffloadingReader | None = remote_index(settings)
     index_reader: IndexReader = index
-    if serves_requests:
+    if serves_requests and offloading_index is None:
         open_reader = partial(SqliteIndexReader, directory.index)
         offloading_index = OffloadingIndexReader(open_reader, clock, disk_read_count)
         index_reader = offloading_index.watch(index)
@@ -453,6 +454,7 @@ def _build_client(
     uncached_index = index_reader
     if row_versions is not None:
         index_reader = CachingIndexReader(index_reader, row_versions)
+    index_reader = event_loop_index(settings, index_reader, node)
     if settings.notifications.targets or settings.events.sink != "none":
         local_commits = AttributedCommits(local_commits, index_reader)
     if settings.audit.sink_names:
@@ -486,7 +488,7 @@ def _build_client(
         global_writes = None
         if serves_requests:
             region_clients = connect_regions(settings)
-            fresh_index = FreshIndexReader(partial(SqliteIndexReader, directory.index))
+            fresh_index = thread_safe_index(settings)
             outgoing = OutgoingChanges(
                 local_region, fresh_index, blobs, encryption, service_settings.sealing_key
             )
@@ -521,7 +523,7 @@ def _build_client(
             devices.blobs,
         ),
         peer_regions=region_clients,
-        devices=DeviceAdministration(directory),
+        devices=DeviceAdministration(directory, index=thread_safe_index(settings)),
     )
     # Until a cluster has agreed on a key, a node keeps using the key that it registered first.
     registered = [] if cluster is None else KeyRegistry(OsDisk(), directory.key_registry).key_ids()

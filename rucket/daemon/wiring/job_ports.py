@@ -62,6 +62,17 @@ class JobPorts:
     cluster: ClusterPorts | None = None
     observers: JobObservers = field(default_factory=JobObservers)
 
+    def is_scanner(self) -> bool:
+        """Returns whether this node runs the full scans of the index.
+
+        Each node scans its own embedded index. A shared database is scanned by the first reachable
+        node in name order. If nodes disagree about reachability, a scan merely runs twice.
+        """
+        if self.cluster is None or not self.resources.settings.database.is_enabled:
+            return True
+        members = self.cluster.members
+        return all(peer.is_unreachable or peer.name > members.local_name for peer in members.peers)
+
     def open_follower(self) -> FollowerPorts:
         """Opens dedicated connections and a dedicated thread for a consumer of the log."""
         context, resources = self.context, self.resources

@@ -44,6 +44,7 @@ from rucket.jobs.garbage_age import watch_garbage
 from rucket.jobs.history import history_job
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.reencoding import ReencodeJob
+from rucket.jobs.reference_audit import ReferenceAudit
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner
 from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.jobs.throttle import Throttle
@@ -120,9 +121,10 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             governor,
         )
 
+    references = ReferenceAudit(context, ports.is_scanner) if settings.database.is_enabled else None
     jobs = [
         build_garbage_job(settings, ports),
-        orphans_job(context),
+        orphans_job(context, references),
         *build_compactions(settings, ports, throttle, governor),
         *(
             []  # The database has its own checkpoints.
@@ -137,7 +139,15 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         replace = None if repair is None else repair.repairer.queue_repair
         report_missing = None if repair is None else repair.repairer.queue_check
         scrubber = build_scrubber(
-            settings, context, replace, throttle, resources, index_repair, members, report_missing
+            settings,
+            context,
+            replace,
+            throttle,
+            resources,
+            index_repair,
+            members,
+            report_missing,
+            ports.is_scanner,
         )
         jobs.append(scrubber.job())
     jobs.append(build_events(settings, ports))
@@ -151,6 +161,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         jobs.append(build_backup_job(settings, ports))
     monitors = _local_monitors(ports, freshness, backlogs)
     monitors.append(("governor", governor.run))
+    monitors += [] if references is None else [("reference-audit", references.run)]
     monitors += [("audit-backlog", each.watch) for each in audits]
     if cluster is not None and repair is not None:
         jobs += _cluster_jobs(
@@ -201,9 +212,13 @@ def _local_monitors(
     ports: JobPorts, freshness: IndexFreshness, backlogs: Sequence[BacklogWatch]
 ) -> list[NamedMonitor]:
     context = ports.context
+
+    def should_measure() -> bool:
+        return freshness() and ports.is_scanner()
+
     return [
         ("master-keys", build_master_key_watch(ports).run),
-        ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), freshness)),
+        ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), should_measure)),
         *(
             ("removed-segments", partial(close_removed_segments, context.tasks, number, blobs))
             for number, blobs in ports.devices.by_number.items()

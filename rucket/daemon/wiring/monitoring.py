@@ -15,6 +15,7 @@ from rucket.observe.metrics import StoredMetrics
 from rucket.observe.quota_metrics import QuotaMetrics
 from rucket.observe.role_metrics import RoleMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -47,7 +48,7 @@ def build_monitor(
     is_current: Callable[[], bool],
 ) -> Monitor:
     """Builds the monitor. `is_current` is used only in a cluster."""
-    index = resources.open_index()
+    index = resources.register(SqliteIndexReader(resources.directory.index))
     tasks = resources.register(AsyncioTasks(1, device_timeout_s=_DEVICE_TIMEOUT_S))
     is_cluster = settings.cluster.is_enabled
     return Monitor(

@@ -28,6 +28,7 @@ from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.wiring.database import open_log
+from rucket.daemon.wiring.index_readers import open_blocking_index
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.replicated_log import identity_of
@@ -206,7 +207,7 @@ async def serve_replicas(
         partial(read_log_for_peers, partial(open_log, settings), open_index),
         jobs_file(directory).read,
         partial(permit_peer_deletion, context),
-        GroupDigestVerifier(local, lambda: closing(open_index())),
+        GroupDigestVerifier(local, lambda: closing(open_blocking_index(settings))),
         MonitoringFiles(directory, context.clock).respond,
     )
     links = LinkService(local, tasks, fragments=OpenFragments(local, tasks))

@@ -111,6 +111,7 @@ def build_scrubber(
     index_repair: IndexRepairer,
     members: Members | None = None,
     report_missing: Callable[[BlobId], None] | None = None,
+    scans_rows: Callable[[], bool] = lambda: True,
 ) -> Scrubber:
     """Builds the scrubber for the maintenance process.
 
@@ -156,6 +157,7 @@ def build_scrubber(
         if settings.cluster.is_enabled
         else 0.0,
         index_repair=index_repair,
+        scans_rows=scans_rows,
     )
     scrub, views = settings.storage.scrub, DeviceWatch(directory.root, resources.disk)
     pace = ScrubPace(

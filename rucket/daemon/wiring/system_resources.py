@@ -12,17 +12,16 @@ from rucket.daemon.notification_sinks import create_sink
 from rucket.daemon.wiring.audit import open_audit_sinks
 from rucket.daemon.wiring.checkpoints import CheckpointThrottle, file_size_bytes
 from rucket.daemon.wiring.database import open_log
+from rucket.daemon.wiring.index_readers import host_of, open_blocking_index
 from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.datadir.gc_lock import GcLock
-from rucket.datadir.host import SYSTEM_HOST
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.net.http_client import HttpClient
 from rucket.net.http_peer import PooledPeer
 from rucket.net.notifications.reopening_sink import ReopeningSink
 from rucket.net.webhook import Webhook, WebhookTarget
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     )
     from rucket.config.replication import ReplicationTargetSettings
     from rucket.config.settings import Settings
+    from rucket.daemon.wiring.job_resources import CheckableIndex
     from rucket.jobs.throttle import Throttle
     from rucket.net.region_client import RegionClient
     from rucket.ports.audit import AuditSink
@@ -48,7 +48,7 @@ class SystemResources(JobResources):
     """The resources of a real maintenance process."""
 
     def __init__(self, settings: Settings) -> None:
-        super().__init__(settings, SYSTEM_HOST)
+        super().__init__(settings, host_of(settings))
         self._region_clients: list[RegionClient] = []
 
     @override
@@ -59,8 +59,8 @@ class SystemResources(JobResources):
         super().close()
 
     @override
-    def open_index(self) -> SqliteIndexReader:
-        return self.register(SqliteIndexReader(self.directory.index))
+    def open_index(self) -> CheckableIndex:
+        return self.register(open_blocking_index(self.settings))
 
     @override
     def create_tasks(

@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING, Final
 from rucket import removal
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.names import BlobId
+from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_walk import read_record_header
@@ -190,6 +191,8 @@ class DeviceDrain:
         """Marks the device as failed after a write error, to prevent endless retries."""
         try:
             yield
+        except DatabaseUnavailableError:
+            raise  # The lookup of the references failed, and the device is healthy.
         except DeviceError as error:
             self._node_blobs.record_error(self._number, error)
             raise

@@ -85,6 +85,7 @@ class ScrubWorld:
         self._first_share = first_share
         self.world = World(seed)
         self._is_member = is_member
+        self.scans_rows = True
         self.cursors = Cursors()
         self.shelf = Shelf(self.world)
         self.watcher = Watcher()
@@ -107,6 +108,7 @@ class ScrubWorld:
             observer=self.watcher,
             replace=self.replaced.append if self._is_member else None,
             start_fraction=self._first_share,
+            scans_rows=lambda: self.scans_rows,
             held=HeldBlobs(self.world.index, self._list_ids) if self._is_member else None,
         )
         return Scrubber(ports, ScrubPace(CYCLE_S, BYTES_PER_S_MAX))

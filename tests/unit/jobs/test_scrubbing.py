@@ -429,3 +429,13 @@ def test_the_rows_of_a_partly_loaded_snapshot_are_not_damage() -> None:
     scrub.cycle()
 
     assert scrub.watcher.kinds == []
+
+
+def test_a_node_that_leaves_the_rows_to_another_node_still_verifies_its_blobs():
+    scrub = ScrubWorld(is_member=True)
+    scrub.scans_rows = False
+    scrub.put("key", bytes(100))
+
+    scrub.cycle()
+
+    assert (scrub.watcher.rows, scrub.watcher.blobs) == (0, 1)

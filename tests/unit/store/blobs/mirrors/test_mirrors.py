@@ -15,6 +15,7 @@ from rucket.cluster.placement import group_of
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
+from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.mirrors.mirror_format import PENDING, STATE_OFFSET_BYTES
 from rucket.store.blobs.mirrors.mirror_inspection import (
@@ -400,3 +401,17 @@ def test_compaction_restores_the_holes_of_a_copied_mirror(start: Start, seed: in
     assert node.contents() == sorted(stored)
     node.blobs.store_replicas([each for each in copies if each not in stored])
     assert node.files() == []
+
+
+def test_a_database_outage_during_a_drain_does_not_fail_the_device(start, monkeypatch):
+    def fail(_):
+        raise DatabaseUnavailableError("no response")
+
+    node, failed = start({0: 1, 1: 1}, draining=[0]), []
+    monkeypatch.setattr(MirrorCompactor, "run_pass", fail)
+    monkeypatch.setattr(node.blobs, "record_error", lambda number, _: failed.append(number))
+
+    with pytest.raises(DatabaseUnavailableError):
+        DeviceDrain(0, node.devices[0], node.blobs, fail, _DrainCounts()).step()
+
+    assert failed == []

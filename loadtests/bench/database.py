@@ -1,0 +1,146 @@
+"""Compare a cluster whose metadata is in PostgreSQL with a cluster whose metadata is embedded.
+
+The database shares the machine's cores with the nodes, and its CPU time is counted. It has no
+standby.
+"""
+
+import argparse
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from loadtests.bench.coded import LARGE_GETS, LARGE_PUTS
+from loadtests.bench.figures import Sample, summarize_samples
+from loadtests.bench.processes import ProcessTree
+from loadtests.bench.program import Benchmark, log, require_free_space
+from loadtests.bench.results import Result, combine, table_of
+from loadtests.bench.runner import Rounds, run_rounds, select
+from loadtests.bench.servers.postgres import RucketOnPostgres, find_postgres
+from loadtests.bench.servers.rucket import LEADER, Rucket
+from loadtests.bench.store import Store
+from loadtests.bench.throughput import throughput_result
+from loadtests.bench.units import MIB, parse_pattern
+from loadtests.bench.workloads import GetObjects, PutObjects, Workload
+from rucket_platform.command_line import number_between
+from rucket_platform.faults.processes import Role, processes_with_role
+from rucket_platform.reports.content import Cell, Verdict
+
+NODE_COUNT = 3
+ROUNDS = Rounds(3, 3, 1)
+SMALL_PUTS = PutObjects(1024)
+RATIOS_MIN: dict[Workload, float] = {
+    SMALL_PUTS: 0.7,
+    GetObjects(1024): 0.4,
+    LARGE_PUTS: 0.95,
+    LARGE_GETS: 0.95,
+}
+FLAT_RATIO_MAX = 1.25
+"""A cost counts as flat if it grows by at most this factor."""
+
+_OBJECTS_PER_UPLOAD = 10_000
+_BYTES_PER_OBJECT = 2000
+_LARGE_BYTES_PER_ROUND = 3072 * MIB
+
+
+class _Writer(NamedTuple):
+    store: Store
+    processes: ProcessTree
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the benchmark and return the exit code."""
+    parser = Benchmark("loadtests.bench.database", __doc__, ["postgres"])
+    ROUNDS.add_arguments(parser)
+    parser.add_argument("--only", choices=list(_PARTS), help="run only this part")
+    parser.add_argument("--workloads", type=parse_pattern, metavar="REGEX", help="such as 'KiB'")
+    parser.add_argument(
+        "--nodes",
+        type=number_between(int, NODE_COUNT + 1, 32),
+        default=9,
+        metavar="N",
+        help="size of the larger cluster in which the writer is measured (default: 9)",
+    )
+    parser.add_count("--objects", 1_000_000, "number of objects for the size of the local metadata")
+    return parser.run(_measure, arguments)
+
+
+def _measure(options: argparse.Namespace, folder: Path) -> Result:
+    options.postgres = options.postgres or find_postgres()
+    parts = [run(options, folder) for name, run in _PARTS.items() if options.only in (None, name)]
+    return combine("Metadata in PostgreSQL", parts)
+
+
+def _measure_throughput(options: argparse.Namespace, folder: Path) -> Result:
+    rounds = ROUNDS.overridden(options)
+    workloads = select(list(RATIOS_MIN), options.workloads, "--workloads")
+    if LARGE_PUTS in workloads:
+        require_free_space(folder, rounds.count * _LARGE_BYTES_PER_ROUND, "--rounds")
+    with (
+        RucketOnPostgres(folder, NODE_COUNT, options.postgres) as external,
+        Rucket(folder, NODE_COUNT, name="embedded") as embedded,
+    ):
+        return comparison_result(run_rounds([external, embedded], workloads, rounds))
+
+
+def _measure_writer(options: argparse.Namespace, folder: Path) -> Result:
+    costs = {}
+    for node_count in (NODE_COUNT, options.nodes):
+        log(f"starting {node_count} nodes")
+        with RucketOnPostgres(folder, node_count, options.postgres) as cluster:
+            (process,) = processes_with_role(cluster.servers[cluster.find(LEADER)].pid, Role.NODE)
+            writer = _Writer(cluster.store, ProcessTree(process.pid))
+            samples = run_rounds([writer], [SMALL_PUTS], ROUNDS.overridden(options))
+        (summary,), _ = summarize_samples(samples)
+        assert summary.server_cpu_us_per_unit is not None, "the writer's process is known"
+        costs[node_count] = summary.server_cpu_us_per_unit
+    return flatness_result("The writer's cost", "Nodes", "CPU µs per command", costs)
+
+
+def _measure_size(options: argparse.Namespace, folder: Path) -> Result:
+    require_free_space(folder, options.objects * _BYTES_PER_OBJECT, "--objects")
+    sizes, stored_count = {}, 0
+    with RucketOnPostgres(folder, NODE_COUNT, options.postgres) as cluster:
+        for count in (options.objects // 10, options.objects):
+            log(f"filling the bucket to {count:,} objects")
+            for first in range(stored_count, count, _OBJECTS_PER_UPLOAD):
+                numbers = range(first, min(first + _OBJECTS_PER_UPLOAD, count))
+                cluster.store.send_all(cluster.store.put_requests("size", numbers, 64))
+            stored_count = count
+            sizes[count] = (
+                max(_metadata_bytes(each.home / "data") for each in cluster.servers) / MIB
+            )
+    return flatness_result("A node's local metadata", "Objects", "MiB", sizes)
+
+
+def _metadata_bytes(data_dir: Path) -> int:
+    folders = (data_dir / name for name in ("index", "wal", "checkpoints", "consensus"))
+    return sum(path.stat().st_size for folder in folders for path in folder.rglob("*"))
+
+
+def comparison_result(samples: Sequence[Sample]) -> Result:
+    """Compare the first store's share of the second store's rate with `RATIOS_MIN`."""
+    summaries, ratios = summarize_samples(samples)
+    targets = {workload.name: ratio for workload, ratio in RATIOS_MIN.items()}
+    missed = [
+        f"{each.workload} ({each.median:.2f}, target {targets[each.workload]})"
+        for each in ratios
+        if each.median < targets[each.workload]
+    ]
+    verdict = Verdict(not missed, f"Below the target: {', '.join(missed) or 'no workload'}.")
+    return replace(throughput_result("Throughput", summaries, ratios), verdict=verdict)
+
+
+def flatness_result(title: str, scale: str, unit: str, costs: Mapping[int, float]) -> Result:
+    """Check that a cost stays flat from the smallest to the largest scale."""
+    first, last = costs[min(costs)], costs[max(costs)]
+    rows: list[dict[str, Cell]] = [{scale: size, unit: cost} for size, cost in costs.items()]
+    sentence = f"{title} went from {first:.1f} to {last:.1f} {unit}."
+    return Result(title, [table_of(title, rows)], Verdict(last <= FLAT_RATIO_MAX * first, sentence))
+
+
+_PARTS = {"throughput": _measure_throughput, "writer": _measure_writer, "size": _measure_size}
+
+if __name__ == "__main__":
+    sys.exit(main())

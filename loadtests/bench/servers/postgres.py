@@ -1,0 +1,91 @@
+"""Runs a Rucket cluster whose metadata is in its own PostgreSQL server."""
+
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Self
+
+from typing_extensions import override
+
+from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.processes import ProcessTree
+from loadtests.bench.servers.deployment import LOOPBACK, READY_TIMEOUT_S, Server, create_homes
+from loadtests.bench.servers.rucket import Rucket
+from rucket_platform.command_line import interrupts_deferred
+from rucket_platform.substrates.ports import find_free
+from rucket_platform.wait import poll
+
+_NOBODY_ID = 65534
+_AS_NOBODY = ("setpriv", f"--reuid={_NOBODY_ID}", f"--regid={_NOBODY_ID}", "--clear-groups")
+
+
+def find_postgres() -> Path:
+    """Return the `postgres` executable on the PATH, or else the newest one that Debian installed."""
+    installed = Path("/usr/lib/postgresql").glob("*/bin/postgres")
+    found = shutil.which("postgres") or max(installed, default=None)
+    if found is None:
+        raise EndpointError("PostgreSQL was not found. Install it, or pass --postgres FILE.")
+    return Path(found)
+
+
+class RucketOnPostgres(Rucket):
+    """A cluster and its database. The measured processes include the database."""
+
+    def __init__(self, folder: Path, node_count: int, postgres: Path) -> None:
+        # PostgreSQL refuses to run as root, and another user cannot enter `folder`.
+        (home,), (port,) = create_homes(folder.parent, 1), find_free(LOOPBACK, 1)
+        self._prefix = _AS_NOBODY if os.geteuid() == 0 else ()
+        self._program = postgres.resolve()
+        arguments = ["-D", "data", "-h", LOOPBACK, "-p", str(port), "-k", "", "-N", "1000"]
+        self._database = Server([*self._prefix, self._program, *arguments], home)
+        database = {
+            "url": f"postgresql://rucket@{LOOPBACK}:{port}/postgres",
+            "password_file": str(home / "password"),
+        }
+        super().__init__(folder, node_count, name="PostgreSQL", settings={"database": database})
+        for server in self.servers:
+            server.environment = {**server.environment, "TEST_RUCKET_DATABASE": "1"}
+
+    @override
+    def __enter__(self) -> Self:
+        with ExitStack() as stack:
+            stack.callback(self.__exit__)
+            self._start_database()
+            stack.pop_all()
+        return super().__enter__()
+
+    @override
+    def __exit__(self, *_: object) -> None:
+        super().__exit__()
+        with interrupts_deferred():
+            if (process := self._database.process) is not None:
+                process.send_signal(signal.SIGQUIT)  # SIGKILL would leak shared memory.
+                poll(lambda: process.poll() is not None, timeout_s=READY_TIMEOUT_S)
+            self._database.kill()
+            shutil.rmtree(self._database.home, ignore_errors=True)
+
+    @property
+    @override
+    def processes(self) -> ProcessTree:
+        return ProcessTree(*(each.pid for each in (self._database, *self.servers) if each.process))
+
+    def _start_database(self) -> None:
+        server, password = self._database, self._database.home / "password"
+        password.touch(mode=0o600)
+        password.write_text(secrets.token_hex(16))
+        for path in (server.home, password) if self._prefix else ():
+            os.chown(path, _NOBODY_ID, _NOBODY_ID)
+        options = ["-D", "data", "-U", "rucket", "-A", "scram-sha-256", "--pwfile=password"]
+        initdb = [*self._prefix, str(self._program.with_name("initdb")), "--no-locale", *options]
+        done = subprocess.run(initdb, cwd=server.home, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise EndpointError(f"initdb failed in {server.home}: {done.stderr.strip()}")
+        server.launch()
+        if not poll(lambda: "ready to accept" in server.log_tail(), timeout_s=READY_TIMEOUT_S):
+            raise EndpointError(
+                f"PostgreSQL did not start. Its log ends with:\n{server.log_tail()}"
+            )

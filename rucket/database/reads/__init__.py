@@ -1,0 +1,1 @@
+"""The index readers of the gateway and maintenance processes."""

@@ -1,0 +1,1 @@
+"""Tests of the index readers of the database mode."""

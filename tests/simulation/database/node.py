@@ -4,9 +4,6 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
-from rucket.database.reads.remote_reader import RemoteIndexReader
-from rucket.database.reads.split_reader import SplitIndexReader
-
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.config.database import DatabaseSettings
@@ -17,6 +14,8 @@ from rucket.database.history import CheckedReader, RolledBackError
 from rucket.database.local_copy import local_mark
 from rucket.database.log_reader import DatabaseLogReader
 from rucket.database.node_ports import NodePorts
+from rucket.database.reads.remote_reader import RemoteIndexReader
+from rucket.database.reads.split_reader import SplitIndexReader
 from rucket.database.store import DatabaseStore
 from rucket.database.trimming import LogTrimmer
 from rucket.net.commit_server import CommitServer

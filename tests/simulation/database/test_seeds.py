@@ -11,7 +11,7 @@ from tests.simulation.tiers import slow_except
 from tests.simulator.database import MemoryDatabase
 
 
-@pytest.mark.parametrize("seed", slow_except(range(8), 2))
+@pytest.mark.parametrize("seed", slow_except(range(8)))
 def test_a_cluster_loses_nothing_and_heals(seed):
     run_seed(seed)
 

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from contextlib import ExitStack, closing
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
@@ -144,7 +144,7 @@ async def _serve(
             raise_version_in_cluster(tasks, store, index, random, versions),
         )
     ]
-    running = asyncio.gather(*loops)
+    running: asyncio.Future[Any] = asyncio.gather(*loops)
     stopped = asyncio.ensure_future(stop.wait())
     notify_ready()
     try:

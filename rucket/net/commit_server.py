@@ -30,8 +30,10 @@ if TYPE_CHECKING:
 class CommitSink(Protocol):
     """The receiver of commands, which is `rucket.store.store.Store` in production."""
 
-    applied_sequence_number: int
-    """The sequence number of the last applied record."""
+    @property
+    def applied_sequence_number(self) -> int:
+        """The sequence number of the last applied record."""
+        ...
 
     def submit(
         self,

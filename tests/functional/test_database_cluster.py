@@ -97,7 +97,7 @@ def test_a_frozen_writer_is_replaced_and_serves_again(cluster):
 @pytest.mark.slow
 def test_a_node_joins_and_the_writer_leaves(cluster):
     writer, address = cluster.leader("one"), f"127.0.0.1:{free_port_pair()}"
-    cluster.request("one", "add-node", "four", address)
+    cluster.request("one", "add-node", f"four={address}")
     cluster.servers["four"] = cluster.server("four", f"four={address}")
 
     with cluster.servers["four"]:

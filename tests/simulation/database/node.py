@@ -55,6 +55,7 @@ class DatabaseNode(Node):
         except RolledBackError:
             self.has_detected_rollback = True
             self.halt()
+            process.check_alive()
 
     async def _serve(self, process):
         cluster, machine, tasks = self.cluster, self.machine, SimulatedTasks(process)

@@ -253,7 +253,7 @@ class DatabaseStore:
         """Confirms that the database still has everything that this node has read from it.
 
         Raises:
-            MajorityLostError: The database or too many nodes are unreachable.
+            DatabaseUnavailableError, MajorityLostError: The database or the peers are unreachable.
         """
         await self.read_barrier()
         if not self._has_majority:
@@ -326,8 +326,11 @@ class DatabaseStore:
         return f"this node cannot reach the metadata writer, which is node {self._lease.writer}"
 
     def _refusal(self, problem: str) -> OperatingError:
-        is_full = isinstance(self._failure, StorageFullError)
-        return StorageFullError(problem) if is_full else MajorityLostError(problem)
+        """Returns the error for a request that was never sent to the writer."""
+        if isinstance(self._failure, StorageFullError):
+            return StorageFullError(problem)
+        kind = MajorityLostError if problem == _NO_MAJORITY else DatabaseUnavailableError
+        return kind(problem)
 
     def view(self) -> ClusterView:
         """Returns this node's view of the cluster, which has no voters."""

@@ -14,6 +14,7 @@ import msgspec
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import CommitUnknownError, MajorityLostError, OperatingError
 from rucket.model.feature_versions import MASTER_KEYS_VERSION
+from rucket.ports.database import DatabaseUnavailableError
 from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
@@ -78,7 +79,7 @@ class MasterKeyWatch:
         while True:
             try:
                 await self.check()
-            except (MajorityLostError, CommitUnknownError) as error:
+            except (MajorityLostError, DatabaseUnavailableError, CommitUnknownError) as error:
                 _logger.debug("cannot compare master keys with the cluster yet: %s", error)
             except OperatingError as error:
                 error_reporter.report(error)

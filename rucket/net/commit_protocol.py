@@ -22,6 +22,7 @@ responds in any order. All integers are little-endian::
                6 synced, or barrier passed
                7 majority lost    reason
                8 cluster          the node's cluster view, as MessagePack
+               9 no database      reason
 
 A position is a log sequence number. The node sends the position that it has applied, and a
 gateway's hello contains 0. A repeated commit carries the position that the gateway knew at the
@@ -70,6 +71,7 @@ class ResponseKind(enum.IntEnum):
     SYNCED = 6
     MAJORITY_LOST = 7
     REGION = 8
+    DATABASE_UNAVAILABLE = 9
 
 
 class ReleaseMismatchError(UnknownFormatError):

@@ -18,6 +18,7 @@ from rucket.net.commit_protocol import (
     encode_outcome_response,
     split_position,
 )
+from rucket.ports.database import DatabaseUnavailableError
 from rucket.state.outcomes import Outcome, encode_outcome
 
 if TYPE_CHECKING:
@@ -149,4 +150,6 @@ def _refusal_kind(error: OperatingError) -> ResponseKind:
         return ResponseKind.OVERLOADED
     if isinstance(error, MajorityLostError):
         return ResponseKind.MAJORITY_LOST
+    if isinstance(error, DatabaseUnavailableError):
+        return ResponseKind.DATABASE_UNAVAILABLE
     return ResponseKind.REFUSED

@@ -36,6 +36,7 @@ from rucket.net.commit_protocol import (
 )
 from rucket.ports.cluster import Cluster, ClusterView
 from rucket.ports.commits import Commits
+from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.transport import Connection, ConnectionLostError
 from rucket.state.commands import encode_command
 from rucket.state.outcomes import MalformedOutcomeError, decode_outcome
@@ -270,6 +271,8 @@ class RemoteCommits(Commits, Cluster):
             promise.set_exception(OverloadedError(str(payload, "utf-8")))
         elif kind == ResponseKind.MAJORITY_LOST:
             promise.set_exception(MajorityLostError(str(payload, "utf-8")))
+        elif kind == ResponseKind.DATABASE_UNAVAILABLE:
+            promise.set_exception(DatabaseUnavailableError(str(payload, "utf-8")))
         elif kind == ResponseKind.REGION:
             promise.set_result(msgspec.msgpack.decode(payload, type=ClusterView))
         elif kind in {ResponseKind.READY, ResponseKind.SYNCED}:

@@ -71,7 +71,7 @@ def test_service_resumes_after_the_writer_and_the_database_have_crashed(cluster,
     try:
         client = cluster.client(survivor, attempts=1)
         for request in (client.get_object, client.delete_object):
-            with pytest.raises(ClientError, match="ServiceUnavailable"):
+            with pytest.raises(ClientError, match=r"ServiceUnavailable.*database is unavailable"):
                 request(Bucket="bucket", Key="dir/file")
     finally:
         postgres.start()

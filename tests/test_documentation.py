@@ -165,6 +165,7 @@ def test_settings_that_pages_name_exist() -> None:
         (page, key)
         for page, text in _PAGES.items()
         for key in re.findall(rf"`((?:{sections})\.[a-z_.]+)`", prose(text))
+        if not key.endswith(".json")
     }
 
     assert [pair for pair in named if pair[1] not in _KNOWN_KEYS] == []
@@ -173,8 +174,9 @@ def test_settings_that_pages_name_exist() -> None:
 def test_metrics_that_pages_name_exist() -> None:
     """`a_{b,c}_d` stands for two metrics, `a{b,c}` for one with two labels."""
     source = "".join(_tracked("rucket/observe/*.py").values())
-    # The pytest fixtures have the same prefix as the metrics.
+    # The pytest fixtures and the database's tables have the same prefix as the metrics.
     source += (_ROOT / "platform/rucket_platform/fixtures/plugin.py").read_text()
+    source += (_ROOT / "rucket/database/postgres/statements.py").read_text()
     named = set()
     for page, text in _PAGES.items():
         pattern = r"\b(rucket_(?!platform)[a-z_]+)(?:\{([a-z_,]+)\}(\w*))?"

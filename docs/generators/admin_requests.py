@@ -7,6 +7,7 @@ import msgspec
 from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account_policies import PolicyCheck
+from rucket.wire.admin.events import Selection
 from rucket.wire.admin.policy_simulation import Simulation
 from rucket.wire.admin.service_keys import KeyChange, NewKey
 from rucket.wire.admin.user_status import UserStatus
@@ -292,6 +293,28 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         ("POST /_admin/v1/jobs/{name}", "Pauses or resumes a job on all nodes.", api._SetPaused),
         ("POST /_admin/v1/jobs/{name}/start", "Runs a job immediately.", None),
+    ],
+    "Set-aside events": [
+        (
+            "GET /_admin/v1/set-aside-events",
+            "Returns the `targets` with the number and size of their set-aside events.",
+            None,
+        ),
+        (
+            "GET /_admin/v1/set-aside-events/{target}?after=&limit=",
+            "Returns a page of a target's `events`. To continue, pass `next` as `after`.",
+            None,
+        ),
+        (
+            "POST /_admin/v1/set-aside-events/{target}/retry",
+            "Makes the selected events due. Set either `all`, or `key` (`BUCKET/KEY`) or `id`.",
+            Selection,
+        ),
+        (
+            "POST /_admin/v1/set-aside-events/{target}/discard",
+            "Deletes the selected events, and returns their `count`.",
+            Selection,
+        ),
     ],
     "Temporary credentials": [
         (

@@ -135,6 +135,8 @@ rucket-deliveries:
   RucketNotificationsDelayed:
     summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} are delayed
     description: The target is down or too slow. Events are lost if the backlog exceeds notifications.backlog_bytes_max.
+  RucketNotificationsSetAside:
+    summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were set aside
   RucketNotificationsRefused:
     summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were dropped
   RucketAuditRecordsDropped: {}

@@ -385,6 +385,14 @@ groups:
       summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} are delayed
       description: The target is down or too slow. Events are lost if the backlog exceeds notifications.backlog_bytes_max.
       runbook: docs/guides/notifications.md#when-a-target-is-down
+  - alert: RucketNotificationsSetAside
+    expr: max by (region, target) (rucket_notification_set_aside_events) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were set aside
+      description: The target does not accept some events. They are retried, and later events of the same keys wait for them.
+      runbook: docs/guides/notifications.md#when-a-target-rejects-an-event
   - alert: RucketNotificationsRefused
     expr: increase(rucket_notification_refused_total[1h]) > 0
     labels:

@@ -251,6 +251,7 @@ tests:
     input_series:
       - {series: 'rucket_notification_oldest_event_age_seconds{region="eu", node="a", target="jobs:amqp"}', values: "0+60x30 0x70"}
       - {series: 'rucket_notification_last_loss_timestamp_seconds{region="eu", node="a", target="jobs:amqp"}', values: "0x19 1200x80"}
+      - {series: 'rucket_notification_set_aside_events{region="eu", node="a", target="hook:webhook"}', values: "0x19 2x20 0x60"}
       - {series: 'rucket_notification_refused_total{region="eu", node="a", target="jobs:amqp"}', values: "0x19 1x80"}
       - {series: 'rucket_notification_last_loss_timestamp_seconds{region="eu", node="a", target="hook:webhook"}', values: "0x100"}
     promql_expr_test:
@@ -259,6 +260,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RucketNotificationsDelayed", target="jobs:amqp"}', value: 1}
           - {labels: '{alertname="RucketNotificationsLost", target="jobs:amqp"}', value: 1}
+          - {labels: '{alertname="RucketNotificationsSetAside", target="hook:webhook"}', value: 1}
           - {labels: '{alertname="RucketNotificationsRefused", target="jobs:amqp"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketNotifications.*"})
         eval_time: 90m

@@ -281,7 +281,7 @@ class AmqpTargetSettings(TargetSettings):
 
 class NotificationSettings(Section):
     """``[notifications]``. The maintenance process delivers the events, and the gateway processes
-    use the target names to validate rules. The node process uses `backlog_bytes_max`.
+    validate rules and serve listeners. The node process uses `backlog_bytes_max`.
 
     Attributes:
         webhook: HTTP endpoints that buckets may send events to.
@@ -290,6 +290,14 @@ class NotificationSettings(Section):
         backlog_bytes_max: maximum amount of log that is retained while a target is unreachable. A
             target that falls further behind loses its oldest events.
         poll_interval_ms: interval between checks for new events.
+        set_aside_bytes_max: maximum size of the events that are set aside for each target. At the
+            limit, or with 0, an event that the target does not accept blocks the target.
+        legacy_minio_format: give targets with ``format = "minio"`` the messages of release 0.2.0,
+            which have Amazon S3's events and fields in MinIO's envelope.
+        listeners_max: maximum number of clients per worker process that listen for events, as
+            ``mc watch`` does. 0 disables listening.
+        record_requesters: record who made each change even if there are no targets, so that
+            listeners can see it. ``rucket server`` enables this setting.
     """
 
     webhook: tuple[WebhookTargetSettings, ...] = ()
@@ -297,6 +305,10 @@ class NotificationSettings(Section):
     amqp: tuple[AmqpTargetSettings, ...] = ()
     backlog_bytes_max: int = Field(default=1024**3, ge=1024**2, le=1 << 50)
     poll_interval_ms: int = Field(default=200, ge=10, le=60_000)
+    set_aside_bytes_max: int = Field(default=64 * 1024**2, ge=0, le=1024**3)
+    legacy_minio_format: bool = False
+    listeners_max: int = Field(default=128, ge=0, le=10_000)
+    record_requesters: bool = False
 
     @model_validator(mode="after")
     def _check_names(self) -> Self:

@@ -32,6 +32,7 @@ from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import UnresponsiveDeviceMetrics
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.identity.key_use import KeyUseRecorder
+from rucket.service.notifications.live_events import LiveEvents
 from rucket.store.blobs.deferred_sync import run_sync_timer
 from rucket.wire.app import make_app
 from rucket.wire.s3.request_audit import RequestAudit
@@ -142,6 +143,7 @@ async def main(
         background.append(spawn(renewal, "certificate"))
     notify_ready()
     await stop.wait()
+    parts.context.singleton(LiveEvents).close()
     await server.stop(settings.server.gateway_drain_timeout_s)
     if region_server is not None:
         await region_server.stop(settings.server.gateway_drain_timeout_s)

@@ -14,6 +14,7 @@ the built-in destination of ``[events]`` (`rucket.jobs.event_delivery`).
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections import deque
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
@@ -36,6 +37,7 @@ class Delivery(ABC, Generic[T]):
         self._follower = follower
         self._records: RecordBatch | None = None
         self._pending: deque[T] = deque()
+        self._deadline_s = 0.0
 
     async def step(self) -> int:
         """Delivers the next items. Returns 0 if there was nothing to do.
@@ -58,14 +60,18 @@ class Delivery(ABC, Generic[T]):
             self._pending = await self._select(records)
             self._records = records
         clock = self._follower.clock
-        deadline_s = clock.monotonic_s() + _STEP_S_MAX
+        self._deadline_s = clock.monotonic_s() + _STEP_S_MAX
         self._report_backlog()
         while self._pending:
             await self._send_batch()
-            if self._pending and clock.monotonic_s() >= deadline_s:
+            if self._pending and clock.monotonic_s() >= self._deadline_s:
                 return 1
         await self._follower.done()
         return records.count
+
+    def _end_step(self) -> None:
+        """Ends the step after the current batch, so that its success resets the retry delay."""
+        self._deadline_s = -math.inf
 
     @abstractmethod
     async def _select(self, records: RecordBatch) -> deque[T]:

@@ -171,6 +171,15 @@ class LogFollower:
             await self._save_if_due()
         return self._records
 
+    async def peek(self, after: int) -> RecordBatch | None:
+        """Returns the batch after a record without advancing, or None if there is no such batch."""
+        run_blocking = self._ports.tasks.run_blocking
+        _, applied = await run_blocking(self._poll)
+        if applied.sequence_number > after:
+            with suppress(LogPositionLostError):  # `next` reports the loss.
+                return await run_blocking(self._read, StreamPosition(after, 0), applied)
+        return None
+
     def stand_by(self) -> None:
         """Marks the cached position as stale because another node is the leader. The position is
         read again before this follower resumes.

@@ -15,6 +15,7 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeliveryFailedError
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.notifications.set_aside import update_set_aside
 from rucket.service.s3.buckets import iter_buckets
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.delivery.notification_streams import (
@@ -170,6 +171,7 @@ class NotificationCleanup:
                 "Any events that were still waiting for it are discarded.",
                 target,
             )
+            await update_set_aside(context, target, discards=True)
             await end_stream(STREAM_PREFIX + target, context.index, context.commits, context.random)
             delivery.stand_by()
             del self._undefined[target]

@@ -491,6 +491,10 @@ class DeliveryFailedError(OperatingError):
     """An event receiver rejected a delivery, or the outcome of the delivery is unknown."""
 
 
+class MessageRejectedError(DeliveryFailedError):
+    """An event receiver is up, and has rejected the content of a message."""
+
+
 class BackupTargetError(OperatingError):
     """The backup target is unreachable, rejects requests, or is unsuitable for backups."""
 

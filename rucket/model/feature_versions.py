@@ -40,10 +40,12 @@ EXPIRATIONS_VERSION: Final = 6  # Commands may carry the facts behind a lifecycl
 IGNORED_ACLS_VERSION: Final = 6  # A bucket can ignore ACLs.
 IMPORTS_VERSION: Final = 6  # Versions can be imported with the IDs of another store.
 MASTER_KEYS_VERSION: Final = 6  # The index records master keys and their usage.
+MINIO_EVENTS_VERSION: Final = 6  # Rules may use MinIO's event names. Origins have a user agent.
 PENDING_FROM_VERSION: Final = 6  # Every node retries and reports pending versions.
 RECORDED_PURGES_VERSION: Final = 6  # The index records which tombstones may have been purged.
 RETURNED_VERSIONS_VERSION: Final = 6  # A region records when its own versions come back.
 REVIVAL_VERSION: Final = 6  # `MergeVersion` may carry the state of a bucket.
+SET_ASIDE_VERSION: Final = 6  # The index stores events that a target has not accepted.
 TAG_TIMES_VERSION: Final = 6  # A tag change that may start replication has a timestamp.
 
 DATABASE_VERSION: Final = 6  # A data directory can be bound to a metadata database.

@@ -38,10 +38,18 @@ EVENT_NAMES: Final = (
 )
 """The event names and wildcards for which Rucket delivers notifications."""
 
+MINIO_EVENT_NAMES: Final = (
+    "s3:ObjectCreated:PutTagging",
+    "s3:ObjectCreated:DeleteTagging",
+    "s3:ObjectCreated:PutRetention",
+    "s3:ObjectCreated:PutLegalHold",
+)
+"""MinIO's names for in-place changes, which rules may also use."""
+
 
 def is_delivered(event_name: str) -> bool:
     """Returns whether a rule with this event name can produce messages."""
-    return event_name in EVENT_NAMES
+    return event_name in EVENT_NAMES or event_name in MINIO_EVENT_NAMES
 
 
 def matches_event(pattern: str, event_name: str) -> bool:
@@ -168,6 +176,7 @@ class EventOrigin(Record, frozen=True):
         principal: The requester as named in access logs. Empty for anonymous requests.
         user_name: The name of the user or role.
         address: The client's IP address.
+        user_agent: The start of the client's User-Agent header.
     """
 
     operation: str
@@ -175,3 +184,4 @@ class EventOrigin(Record, frozen=True):
     user_name: str = ""
     address: str = ""
     request_id: str = ""
+    user_agent: str = ""

@@ -8,12 +8,11 @@ version 2.1.
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote_plus
 
-from rucket.model.hlc import HlcTimestamp
-from rucket.state.delivery.events import Event, EventKind
+from rucket.model.hlc import physical_ms_of
+from rucket.state.delivery.events import Event, EventKind, format_event_time
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
 _EVENT_VERSION = "2.1"
 _SCHEMA_VERSION = "1.0"
 _CONFIGURATION_ID = "rucket"
-_MS_PER_S = 1000
 
 
 def encode_notification(events: Sequence[Event], region: str, node_id: str) -> bytes:
@@ -49,7 +47,7 @@ def event_record(event: Event, region: str, node_id: str) -> dict[str, Any]:
         "eventVersion": _EVENT_VERSION,
         "eventSource": "aws:s3",
         "awsRegion": region,
-        "eventTime": _format_time(event.hlc),
+        "eventTime": format_event_time(physical_ms_of(event.hlc)),
         "eventName": event.kind.value,
         "userIdentity": {"principalId": ""},
         "requestParameters": {"sourceIPAddress": ""},
@@ -71,9 +69,3 @@ def _object_fields(event: Event) -> dict[str, Any]:
     # For events on the same key, a greater sequencer means a later event.
     fields["sequencer"] = f"{event.hlc:016X}"
     return fields
-
-
-def _format_time(hlc: int) -> str:
-    milliseconds = HlcTimestamp(hlc).physical_ms
-    moment = datetime.fromtimestamp(milliseconds // _MS_PER_S, UTC)
-    return f"{moment:%Y-%m-%dT%H:%M:%S}.{milliseconds % _MS_PER_S:03}Z"

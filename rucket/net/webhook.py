@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from http.client import BadStatusLine
 from typing import TYPE_CHECKING
 
-from rucket.model.errors import DeliveryFailedError
+from rucket.model.errors import DeliveryFailedError, MessageRejectedError
 from rucket.net.http_client import REQUEST_ERRORS, HttpClient
 from rucket.net.s3_notification import encode_notification
 
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 SIGNATURE_HEADER = "x-rucket-signature"
 _RESPONSE_SIZE_BYTES_MAX = 64 * 1024
+_REJECTIONS = frozenset({400, 413, 415, 422})
+"""The statuses that blame the content of a request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ class Webhook:
                 f"cannot deliver {description} to {client.host}: {_reason_of(error)}"
             ) from error
         if status // 100 != 2:  # noqa: PLR2004 - 2xx
-            raise DeliveryFailedError(
+            raise (MessageRejectedError if status in _REJECTIONS else DeliveryFailedError)(
                 f"the webhook at {client.host} responded with status {status}"
             )
 

@@ -48,6 +48,16 @@ class NotificationMetrics:
             "none. Only the leader reports an age.",
             "target",
         ).labels(target)
+        self._set_aside = gauge(
+            "rucket_notification_set_aside_events",
+            "Events that a notification target has not accepted, and later events of the same "
+            "keys. Only the leader reports them.",
+            "target",
+        ).labels(target)
+
+    def set_aside(self, count: int) -> None:
+        """Sets the number of set-aside events."""
+        self._set_aside.set(count)
 
     def delivered(self, count: int) -> None:
         """Counts acknowledged notifications."""

@@ -375,6 +375,16 @@ RULES: Final = (
         is_leader_only=True,
     ),
     Rule(
+        "RucketNotificationsSetAside",
+        _WARNING,
+        0,
+        above("rucket_notification_set_aside_events", 0, "max by (region, target)"),
+        "Bucket notifications for target {target} were set aside",
+        "The target does not accept some events. They are retried, and later events of the same "
+        "keys wait for them.",
+        is_leader_only=True,
+    ),
+    Rule(
         "RucketNotificationsRefused",
         _WARNING,
         0,

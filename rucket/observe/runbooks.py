@@ -280,6 +280,14 @@ RUNBOOKS: Final = {
         "Repair the target before the backlog reaches `notifications.backlog_bytes_max`. Delivery "
         "resumes automatically.",
     ),
+    "RucketNotificationsSetAside": _runbook(
+        "notifications.md#when-a-target-rejects-an-event",
+        "Run `rucket admin event list` to see each event and its last error.",
+        "Fix the consumer, or raise the target's `timeout_s`. Then run "
+        "`rucket admin event retry TARGET`.",
+        "If the consumer will never accept an event, run "
+        "`rucket admin event discard TARGET --id ID`.",
+    ),
     "RucketNotificationsRefused": _runbook(
         "notifications.md#when-events-are-lost",
         "Find the names of the bucket and the notification target in the leader's log.",

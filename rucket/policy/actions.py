@@ -62,6 +62,11 @@ BUCKET_ACTIONS = frozenset(
 
 ACTIONS = OBJECT_ACTIONS | BUCKET_ACTIONS
 
+LISTEN_TO_BUCKET = "s3:ListenBucketNotification"
+LISTEN_TO_ACCOUNT = "s3:ListenNotification"
+IDENTITY_ACTIONS = ACTIONS | {"s3:ListAllMyBuckets", LISTEN_TO_BUCKET, LISTEN_TO_ACCOUNT}
+"""The S3 actions of identity policies, which include some that a bucket policy cannot name."""
+
 ADMIN_PREFIX = "admin:"
 
 READ, WRITE, READ_ACP, WRITE_ACP = "READ", "WRITE", "READ_ACP", "WRITE_ACP"

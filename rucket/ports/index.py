@@ -56,6 +56,7 @@ class Table(enum.IntEnum):
     ENTITIES = 23
     IAM_LINKS = 24
     VERSION_ALIASES = 25
+    SET_ASIDE_EVENTS = 27
 
 
 Row = tuple[bytes, bytes]

@@ -14,10 +14,12 @@ class Message(NamedTuple):
     Attributes:
         key: The bucket name and the object key, separated by a slash.
         body: A JSON document.
+        headers: The names and values of the AMQP headers.
     """
 
     key: str
     body: bytes
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 class MessageSink(Protocol):
@@ -28,6 +30,7 @@ class MessageSink(Protocol):
 
         Raises:
             DeliveryFailedError: The delivery failed, but some or all messages may have arrived.
+            MessageRejectedError: Likewise, because of the content of a message.
         """
         ...
 

@@ -91,6 +91,9 @@ class ServiceSettings:
         lifecycle_day_ms: The length of a day in lifecycle rules.
         replication_targets: The remote replication targets, each with the users who may use it.
         notification_targets: The targets that bucket notification rules may refer to.
+        endpoint: The URL that events report. It is `public_url`, or else the bound address.
+        listeners_max: The number of clients per worker that may listen for events.
+        records_requesters: Whether changes have an origin even without notification targets.
         new_buckets_ignore_acls: Whether new buckets accept and ignore ACLs.
         uses_aws_bucket_defaults: Whether new buckets have ACLs disabled and public access blocked.
         allows_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
@@ -137,6 +140,9 @@ class ServiceSettings:
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
     declared: DeclaredItems = field(default_factory=DeclaredItems)
     new_buckets_ignore_acls: bool = False
+    endpoint: str = ""
+    listeners_max: int = 128
+    records_requesters: bool = False
 
     def offers_storage_class(self, storage_class: str) -> bool:
         """Returns whether a storage class is available.

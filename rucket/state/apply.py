@@ -69,10 +69,13 @@ from rucket.state.commands import (
     RenameObject,
     RewrapConflict,
     RewrapDataKey,
+    SetEventsAside,
+    UpdateSetAsideEvents,
     decode_envelope,
     enclosed_command,
 )
 from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
+from rucket.state.delivery import set_aside
 from rucket.state.delivery.audit_outbox import store_record
 from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS
@@ -283,6 +286,10 @@ def apply_command(
             return tombstones.forget_history(command, hlc, transaction, removal)
         case NoteStream():
             return stream_rules.update_stream(command, hlc, transaction)
+        case SetEventsAside():
+            return set_aside.add_events(command, hlc, transaction)
+        case UpdateSetAsideEvents():
+            return set_aside.update_events(command, hlc, transaction)
         case EndStream():
             return stream_rules.end_stream(command, hlc, transaction)
         case ClearLeftovers():

@@ -97,6 +97,8 @@ _ROWS: Final[dict[type[Record], tuple[FullDisk, bool, bool, bool, bool, bool]]] 
     c.ClearLeftovers:          (_ACCEPT,  False,  False,  False,  False,  False),
     c.NoteStream:              (_ACCEPT,  False,  False,  False,  False,  True),
     c.EndStream:               (_ACCEPT,  False,  False,  False,  False,  True),
+    c.SetEventsAside:          (_REFUSE,  False,  False,  False,  False,  False),
+    c.UpdateSetAsideEvents:    (_ACCEPT,  False,  False,  False,  False,  True),
     # The cluster
     c.ChangeClusterNode:       (_ACCEPT,  False,  False,  False,  False,  True),
     c.PauseMoving:             (_ACCEPT,  False,  False,  False,  False,  True),

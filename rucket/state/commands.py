@@ -520,6 +520,62 @@ class ImportTerms(Record, frozen=True):
     asked_at_ms: int = 0
 
 
+class EventName(Record, frozen=True):
+    """Identifies an event by ``BUCKET/KEY`` and the timestamp of its log record."""
+
+    path: Annotated[str, msgspec.Meta(min_length=1)]
+    hlc: Hlc
+
+
+class SetAsideEvent(Record, frozen=True):
+    """An event that waits outside the log (`rucket.state.delivery.set_aside`).
+
+    The message is encoded for each attempt, so a corrected `format` setting applies to it. Most
+    fields are those of `rucket.state.delivery.events.Event`.
+
+    Attributes:
+        due_ms: The wall-clock time of the next attempt.
+        error: The last error. It is empty if the event only waits for an earlier event.
+    """
+
+    name: EventName
+    kind: str
+    commit_id: bytes
+    rule_id: str
+    bucket_owner_id: str
+    size_bytes: int
+    etag: str
+    version_id: str
+    origin: EventOrigin | None
+    is_expiration: bool
+    metadata: ObjectMetadata | None
+    changes: ObjectChanges | None
+    due_ms: Annotated[int, msgspec.Meta(ge=0)] = 0
+    error: str = ""
+    failure_count: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+
+class SetEventsAside(Record, frozen=True, tag=53):
+    """Stores events so that a notification target can pass them. Requires cluster version 6."""
+
+    commit_id: Id
+    target: str
+    events: tuple[SetAsideEvent, ...]
+
+
+class UpdateSetAsideEvents(Record, frozen=True, tag=54):
+    """Reschedules events, or removes them if `due_ms` is None. Requires cluster version 6.
+
+    `error` records a failed attempt.
+    """
+
+    commit_id: Id
+    target: str
+    names: tuple[EventName, ...]
+    due_ms: Annotated[int, msgspec.Meta(ge=0)] | None
+    error: str = ""
+
+
 class MergeVersion(Record, frozen=True, tag=26):
     """Inserts a version or delete marker from another region, ordered by its timestamp.
 
@@ -831,6 +887,8 @@ Command = (
     | ForgetCluster
     | NoteStream
     | EndStream
+    | SetEventsAside
+    | UpdateSetAsideEvents
     | MergeVersion
     | ChangeImport
     | ChangeImportedVersion

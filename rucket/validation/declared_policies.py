@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import MalformedPolicy
 from rucket.model.invalid_field import InvalidField, invalid_field_of
-from rucket.policy.actions import ACTIONS
+from rucket.policy.actions import IDENTITY_ACTIONS
 from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX, BucketPolicy, check_policy
 from rucket.policy.identity_policy import ActionPatterns, check_identity_policy
 from rucket.policy.trust_document import check_trust_policy
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _ELEMENT: Final = re.compile(r"Statement\[(\d+)\]\.(\w+)(?:\.(\w+)|\[(\d+)\])?")
-_S3_ACTIONS: Final = ACTIONS | {"s3:ListAllMyBuckets"}
 
 
 def read_bucket_policy(document: bytes, bucket: str) -> BucketPolicy:
@@ -41,7 +40,9 @@ def read_identity_policy(document: bytes) -> BucketPolicy:
         assert isinstance(statement.actions, ActionPatterns)
         for text in statement.actions.texts:
             pattern = ActionPatterns([text], grants=False)
-            if text.lower().startswith("s3:") and not any(each in pattern for each in _S3_ACTIONS):
+            if text.lower().startswith("s3:") and not any(
+                each in pattern for each in IDENTITY_ACTIONS
+            ):
                 reason = f"{text!r} is not a known action. Use a value such as s3:GetObject"
                 raise _located(InvalidField(f"{statement.path}.Action", reason, text), document)
     return policy

@@ -64,7 +64,7 @@ _UNREPORTED_EVENTS: Final = frozenset(
 )
 """S3 events that can occur in Rucket but are not reported."""
 
-
+_BUCKET_EVENTS: Final = frozenset({"s3:BucketCreated:*", "s3:BucketRemoved:*"})
 _MINIO_ARN: Final = re.compile(r"arn:minio:sqs:[^:]*:(?P<id>[^:]+:[^:]+)")
 _AWS_ARN: Final = re.compile(
     r"arn:aws[a-z-]*:(?:(?:sqs|sns):[^:]*:[^:]*|lambda:[^:]*:[^:]*:function):(?P<name>[^:]+)"
@@ -110,6 +110,22 @@ def check_rules(
                 ArgumentValue=first.id,
             )
     return StoredNotifications(with_ids, tuple(rule for _, rule in checked))
+
+
+def check_listener(names: Sequence[str], prefix: str, suffix: str) -> NotificationRule:
+    """Validates the filter of a client that listens for events, and returns it as a rule."""
+    events = tuple(dict.fromkeys(names))
+    for name in events:
+        if name.startswith(("s3:LifecycleExpiration:", "s3:ObjectTagging:")):
+            raise InvalidArgument(
+                "Listeners use MinIO's event names. Use s3:ObjectRemoved:* for expirations, and "
+                "s3:ObjectCreated:* for tags.",
+                ArgumentName="events",
+                ArgumentValue=name,
+            )
+    # A bucket event is valid wherever the event for a new object is.
+    _check_events(["s3:ObjectCreated:*" if name in _BUCKET_EVENTS else name for name in events])
+    return NotificationRule("", "", events, prefix, suffix)
 
 
 def is_minio_arn(arn: str) -> bool:

@@ -59,6 +59,7 @@ from rucket.wire.s3 import s3_control
 from rucket.wire.s3.authentication import authenticate, authenticate_iam_request
 from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_region
 from rucket.wire.s3.early_headers import early_headers
+from rucket.wire.s3.event_listening import LISTEN_OPERATION, listen
 from rucket.wire.s3.exchange import Exchange, close_chunks
 from rucket.wire.s3.minio_extensions import refuse_minio_extensions
 from rucket.wire.s3.objects.object_request import prefetch_rows, with_resolved_version
@@ -146,6 +147,9 @@ class _S3Application:
         self._region = context.settings.region.encode()
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
         self._in_flight_count = 0
+        self._records_origins = bool(
+            context.settings.notification_targets or context.settings.records_requesters
+        )
         self._health = HealthChecks(context)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -176,7 +180,9 @@ class _S3Application:
                     error_code=exchange.error_code,
                     request_bytes=exchange.incoming.received_bytes,
                     response_bytes=exchange.response_bytes,
-                    duration_s=self._context.clock.monotonic_s() - exchange.started_s,
+                    duration_s=exchange.turnaround_s
+                    if exchange.operation == LISTEN_OPERATION
+                    else self._context.clock.monotonic_s() - exchange.started_s,
                     turnaround_s=exchange.turnaround_s,
                     bucket=exchange.bucket or "",
                     requester_id=exchange.requester_id,
@@ -376,6 +382,8 @@ class _S3Application:
             exchange.requester_id = authenticated.requester.logged_name
         if signed.raw_query:
             headers = with_query_headers(headers, query, exchange.raw_query)
+            if "events" in query and method == "GET" and target.key is None:
+                return await self._listen(exchange, target, query, authenticated.requester)
         route = find_route(method, target, query, headers)
         exchange.operation = route.name
         refuse_unsupported_headers(method, route.name, headers)
@@ -409,7 +417,7 @@ class _S3Application:
             )
         else:
             work = route.run(request, context)
-        if context.settings.notification_targets and method not in {"GET", "HEAD"}:
+        if self._records_origins and method not in {"GET", "HEAD"}:
             work = caused_by(origin_of(request, route.name), work)
         if route.is_long_running:
             return await respond_with_keepalive(
@@ -420,6 +428,19 @@ class _S3Application:
                 exchange.scope.get(KEEP_HEAD_OPEN),
             )
         return await work
+
+    async def _listen(
+        self, exchange: Exchange, target: RequestTarget, query: QueryParameters, signer: Requester
+    ) -> S3Response:
+        """Starts an event stream. Streams have their own limit, and do not count as in flight."""
+        exchange.operation = LISTEN_OPERATION
+        if _EXPECTED_OWNER in exchange.headers:
+            self._check_expected_owner(exchange.headers[_EXPECTED_OWNER], target)
+        request = self._request(exchange, target, query, exchange.headers, signer, NO_BODY)
+        response = await listen(exchange, request, self._context)
+        self._in_flight_count -= exchange.is_admitted
+        exchange.is_admitted = False
+        return response
 
     def _request(
         self,

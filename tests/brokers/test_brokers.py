@@ -86,6 +86,7 @@ def test_rabbitmq_gets_every_event_in_order_although_it_is_killed(tmp_path):
             "exchange": "events",
             "exchange_type": "direct",
             "routing_key": "s3",
+            "format": "minio",
         }
         untrusted = {"name": "untrusted", "url": target["url"], "routing_key": "queue"}
         with _server(tmp_path, "amqp", target, untrusted) as server:
@@ -105,7 +106,12 @@ def test_rabbitmq_gets_every_event_in_order_although_it_is_killed(tmp_path):
             _await_acknowledgements(server, "jobs:amqp", 120)
         records = []
         with _channel(broker) as channel:
-            while body := channel.basic_get("queue", auto_ack=True)[2]:
+            while (message := channel.basic_get("queue", auto_ack=True))[2]:
+                _, properties, body = message
+                assert properties.headers == {
+                    "minio-bucket": "bucket",
+                    "minio-event": "s3:ObjectCreated:Put",
+                }
                 records += json.loads(body)["Records"]
 
     assert writer.is_reported_by(records)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import socket
 from contextlib import ExitStack
 
+import pytest
+
 from tests.support.clients import client_of
 from tests.support.cluster import NAMES, Cluster
+from tests.support.forked_rucket import run_rucket
 from tests.support.notification_receiver import Receiver, Writer, metric, notify
 from tests.support.polling import WAIT_S_MAX, wait_until
 from tests.support.regions import NAMES as REGIONS
@@ -82,6 +86,51 @@ def test_a_new_leader_delivers_what_the_killed_leader_did_not(tmp_path):
         hook.is_down = False
         writer.write(client, 10)
         wait_until(lambda: writer.is_reported_by(hook.records), "delivery by the new leader")
+
+
+def _run(server, *arguments):
+    done = run_rucket(*arguments, "-c", str(server.config_path))
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def _set_aside(server):
+    return json.loads(_run(server, "admin", "event", "list", "-f", "json"))["events"]
+
+
+@pytest.mark.slow
+def test_set_aside_events_survive_an_election_and_a_restore(tmp_path):
+    writer, cluster, backup = Writer(), Cluster(tmp_path), str(tmp_path / "backup")
+    with Receiver() as hook:
+        hook.statuses = {"dir/key-1": 500, "broken": 400}
+        settings = {"notifications": _targets(hook=hook)}
+        with ExitStack() as stack:
+            for server in cluster.servers.values():
+                server.config.update(settings)
+            cluster.start(stack)
+            leader = cluster.leader(NAMES[0])
+            name = next(name for name in NAMES if name != leader)
+            client, survivor = cluster.client(name, attempts=10), cluster.servers[name]
+            wait_until(lambda: _is_configured(client), "the cluster version")
+            client.put_object(Bucket="bucket", Key="broken")
+            writer.write(client, 7)
+            wait_until(lambda: len(hook.records) >= 6, "the events of other keys")
+            wait_until(
+                lambda: metric(cluster.servers[leader], "set_aside_events", "hook:webhook") == 2
+            )
+            cluster.servers[leader].kill()
+            writer.write(client, 1)
+            wait_until(lambda: len(_set_aside(survivor)) >= 3, "the new leader keeps the order")
+            _run(survivor, "backup", backup)
+        with RucketProcess(tmp_path / "restored", settings) as server:
+            _run(server, "restore", backup)
+            assert "status 400" in _run(server, "admin", "event", "list")
+            event_id = _set_aside(server)[0]["id"]
+            _run(server, "admin", "event", "discard", "hook:webhook", "--id", event_id)
+            del hook.statuses["dir/key-1"]
+            _run(server, "admin", "event", "retry", "hook:webhook")
+            wait_until(lambda: not _set_aside(server), "delivery after the restore")
+            assert writer.is_reported_by(hook.records)
 
 
 def _is_configured(client):

@@ -100,6 +100,7 @@ from rucket.state.commands import (
     DeleteObject,
     DeleteUser,
     EndStream,
+    EventName,
     ForgetCluster,
     ForgetGarbage,
     ForgetHistory,
@@ -128,7 +129,10 @@ from rucket.state.commands import (
     RenameObject,
     RewrapConflict,
     RewrapDataKey,
+    SetAsideEvent,
+    SetEventsAside,
     StreamNote,
+    UpdateSetAsideEvents,
     WriteCondition,
     encode_command,
 )
@@ -227,6 +231,23 @@ ENTITY = Entity(
     INLINE_POLICY.key("a" * 64, "read"), INLINE_POLICY.codec.encode(b"{}"), HLC, HLC + 1
 )
 
+SET_ASIDE = SetAsideEvent(
+    EventName("bucket/key", HLC),
+    "ObjectCreated:Put",
+    ID,
+    "rule",
+    "owner",
+    3,
+    "etag",
+    "version",
+    EventOrigin("PutObject", user_agent="agent"),
+    is_expiration=False,
+    metadata=None,
+    changes=None,
+    due_ms=7,
+    error="error",
+    failure_count=1,
+)
 COMMANDS: list[Command] = [
     CreateBucket(ID, "bucket", "a" * 64, "eu-west-1", "eu"),
     DeleteBucket(ID, 7, "bucket"),
@@ -299,6 +320,8 @@ COMMANDS: list[Command] = [
     DeleteIamUser(ID, "500000000001/ada", "AIDAEXAMPLE", "eu"),
     DeclareMasterKeys(ID, "one", (bytes(range(8)),), ("one", "two")),
     CountMasterKeyUsage(ID, b"\x05row", 500),
+    SetEventsAside(ID, "hook:webhook", (SET_ASIDE,)),
+    UpdateSetAsideEvents(ID, "hook:webhook", (SET_ASIDE.name,), 7, "error"),
     RewrapConflict(ID, b"row", b"expected", b"record"),
     ChangeImport(ID, 7, "bucket", "begin", "https://old.example.com/bucket", "pass", "eu"),
     ChangeImportedVersion(ID, 7, "bucket", "key", VersionName(HLC, OTHER_ID), "pass", None, 1),

@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import subprocess
+import tempfile
 import time
 import urllib.request
 from contextlib import contextmanager
@@ -99,6 +100,24 @@ class Mc:
             check=False,
         )
 
+    @contextmanager
+    def background(self, *arguments: str) -> Iterator[Path]:
+        """Runs a command until the context exits, and yields the file with its output."""
+        with tempfile.NamedTemporaryFile(dir=self.directory) as output:
+            process = subprocess.Popen(
+                [self._program, *arguments],
+                env=self.environment,
+                cwd=self.directory,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+            try:
+                yield Path(output.name)
+            finally:
+                process.kill()
+                process.wait()
+
     def __call__(self, *arguments: str) -> str:
         """Runs a command that must succeed, and returns its output."""
         done = self.run(*arguments)
@@ -125,11 +144,12 @@ class Minio(NamedTuple):
 
 
 @contextmanager
-def running_minio(directory: Path) -> Iterator[Minio]:
+def running_minio(directory: Path, **variables: str) -> Iterator[Minio]:
     """Runs a MinIO server on the loopback interface, and waits until it accepts writes."""
     program, address = find_program("minio"), f"127.0.0.1:{free_ports(1)[0]}"
     minio = Minio(f"http://{address}", "minio-root", "minio-root-secret")
     environment = _environment() | {
+        **variables,
         "HOME": str(directory),
         "MINIO_BROWSER": "off",
         "MINIO_ROOT_USER": minio.access_key,

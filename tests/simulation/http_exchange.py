@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
 
 from rucket.ports.transport import ConnectionLostError
 
@@ -120,7 +121,7 @@ class _Exchange:
             "http_version": "1.1",
             "method": request.method,
             "scheme": "http",
-            "path": request.raw_path.decode("latin-1"),
+            "path": unquote(request.raw_path),
             "raw_path": request.raw_path,
             "query_string": request.raw_query,
             "root_path": "",

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import DeliveryFailedError
 from rucket.store.backups.directory_target import DirectoryTarget
+from tests.simulator.errors import SimulationError
 from tests.simulator.machine import SimulatedMachine
 
 if TYPE_CHECKING:
@@ -27,6 +29,7 @@ class Outside:
         audit_lines: the audit records that have arrived, including duplicates.
         stores: the targets of bucket replication, by name. See `RemoteStore`.
         failure_rate: the share of deliveries to a sink that fail. Half of these still arrive.
+        bad_keys: the error that notification targets raise for each ``BUCKET/KEY``.
     """
 
     def __init__(self, scheduler: Scheduler, name: str = "outside") -> None:
@@ -37,10 +40,23 @@ class Outside:
         self.audit_lines: list[bytes] = []
         self.stores: dict[str, HttpPeer] = {}
         self.failure_rate = 0.0
+        self.bad_keys: dict[str, type[DeliveryFailedError]] = {}
 
     def open_backups(self, process: Process) -> DirectoryTarget:
         """Opens the backup target like a network mount. Its lock ends with the process."""
         return DirectoryTarget(self._machine.device.attach(process), "/backups")
+
+
+def check_order_per_key(messages: Sequence[Message]) -> None:
+    """Fails if an event first arrived after a later event of the same key."""
+    arrived: defaultdict[str, list[str]] = defaultdict(list)
+    for message in messages:
+        sequencer = json.loads(message.body)["Records"][0]["s3"]["object"]["sequencer"]
+        earlier = arrived[message.key]
+        if sequencer not in earlier:
+            if earlier and sequencer < earlier[-1]:
+                raise SimulationError(f"{message.key}: {earlier[-1]} overtook {sequencer}")
+            earlier.append(sequencer)
 
 
 class Sink:
@@ -64,6 +80,9 @@ class Sink:
         chance, rate = self._outside.random.random(), self._outside.failure_rate
         if chance < rate / 2:
             raise DeliveryFailedError("the request was lost")
+        for message in messages:
+            if error := self._outside.bad_keys.get(getattr(message, "key", "")):
+                raise error("the consumer cannot process the message")
         self._received.extend(messages)
         self._crash_point("leave delivered messages")
         if chance < rate:

@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import json
 import re
+from urllib.parse import unquote_plus
 
 from tests.support.stub_server import StubHandler, StubServer
 
 
 class Receiver(StubServer):
-    """Collects messages, or responds with 503 while `is_down`."""
+    """Collects messages, or responds with 503 while `is_down`.
+
+    Attributes:
+        statuses: The status of the response for each key that is not accepted.
+    """
 
     def __init__(self):
         super().__init__(_Handler)
         self.url += "/"
         self.records = []
+        self.messages = []
+        self.statuses = {}
         self.authorizations = set()
         self.is_down = False
 
@@ -26,12 +33,17 @@ class _Handler(StubHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self):
-        body = self.read_body()
-        is_down = self.server.is_down
-        if not is_down:
-            self.server.authorizations.add(self.headers["authorization"])
-            self.server.records += json.loads(body)["Records"]
-        self.respond(503 if is_down else 200)
+        message, server = json.loads(self.read_body()), self.server
+        key = message["Records"][0]["s3"].get("object", {}).get("key")
+        status = 503 if server.is_down else server.statuses.get(key, 200)
+        if status == 200:
+            server.authorizations.add(self.headers["authorization"])
+            server.messages.append(message)
+            server.records += message["Records"]
+        self.respond(status)
+
+    def do_HEAD(self):
+        self.respond(200)
 
 
 class Writer:
@@ -53,7 +65,7 @@ class Writer:
         arrived = {key: {} for key in self.etags}
         for record in list(records):
             described = record["s3"]["object"]
-            arrived[described["key"]][described["eTag"]] = None
+            arrived[unquote_plus(described["key"])][described["eTag"]] = None
         for key, etags in arrived.items():
             assert list(etags) == self.etags[key][: len(etags)], f"{key} has a gap or is reordered"
         return all(len(arrived[key]) == len(etags) for key, etags in self.etags.items())

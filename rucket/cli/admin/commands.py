@@ -7,6 +7,7 @@ from typing import Final
 from rucket.cli.admin import (
     buckets,
     devices,
+    events,
     jobs,
     master_keys,
     monitoring,
@@ -54,5 +55,6 @@ app.add_typer(policies.app)
 app.add_typer(buckets.replication)
 app.add_typer(devices.app)
 app.add_typer(jobs.app)
+app.add_typer(events.app)
 app.add_typer(master_keys.app)
 app.add_typer(monitoring.app)

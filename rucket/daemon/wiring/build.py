@@ -455,7 +455,11 @@ def _build_client(
     if row_versions is not None:
         index_reader = CachingIndexReader(index_reader, row_versions)
     index_reader = event_loop_index(settings, index_reader, node)
-    if settings.notifications.targets or settings.events.sink != "none":
+    if (
+        service_settings.records_requesters
+        or settings.notifications.targets
+        or settings.events.sink != "none"
+    ):
         local_commits = AttributedCommits(local_commits, index_reader)
     if settings.audit.sink_names:
         local_commits = AuditedCommits(
@@ -535,6 +539,7 @@ def _build_client(
 
 def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int) -> ServiceSettings:
     local_region = settings.server.region
+    scheme = "http" if settings.server.tls_cert is None else "https"
     return ServiceSettings(
         region=settings.server.region,
         host_names=HostNames(
@@ -564,6 +569,9 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         lifecycle_day_ms=round(settings.storage.lifecycle.day_s * 1000),
         restore_s=settings.storage.archive.restore_s,
         replication_targets=settings.replication.users_by_target(),
+        endpoint=settings.server.public_url or f"{scheme}://{settings.server.bind_address}",
+        listeners_max=settings.notifications.listeners_max,
+        records_requesters=settings.notifications.record_requesters,
         notification_targets=tuple(each.target for each in settings.notifications.targets),
         new_buckets_ignore_acls=settings.server.ignore_acls,
         uses_aws_bucket_defaults=settings.server.aws_bucket_defaults,

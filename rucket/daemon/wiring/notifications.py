@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
+from rucket.jobs.notification_retries import NotificationRetries
 from rucket.model.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
+from rucket.net.notifications.minio_messages import encode_minio_message
 from rucket.observe.notification_metrics import NotificationMetrics
 from rucket.service.bucket_replication.target_users import EVERYBODY
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_ports import JobPorts
-    from rucket.jobs.log_follower import FollowerPorts
     from rucket.jobs.runner import Job
 
 _BROKER_BATCH_SIZE_MAX: Final = 200
@@ -23,15 +25,11 @@ _MS_PER_S: Final = 1000
 
 
 def build_notification_jobs(settings: Settings, job_ports: JobPorts) -> list[Job]:
-    """Builds a delivery job for each notification target, plus the cleanup job."""
+    """Builds the delivery and retry jobs of each target, plus the cleanup job."""
     gateway, resources = job_ports.context, job_ports.resources
     encode = partial(
         encode_message, region=settings.server.region, node_id=gateway.settings.node_id
     )
-
-    def deliver(destination: Destination, ports: FollowerPorts) -> NotificationDelivery:
-        metrics = NotificationMetrics(destination.target.id)
-        return NotificationDelivery(destination, ports, gateway.settings, metrics)
 
     shared_ports = cache(job_ports.open_follower)
 
@@ -40,19 +38,42 @@ def build_notification_jobs(settings: Settings, job_ports: JobPorts) -> list[Job
         target = NotificationTarget(name, kind, frozenset({EVERYBODY}))
         encode_for_aws = partial(encode, is_minio_format=False)
         ports = shared_ports()
-        return deliver(
-            Destination(target, UndefinedSink(target_id), encode_for_aws, 1, ports.tasks), ports
+        destination = Destination(target, UndefinedSink(target_id), encode_for_aws, 1, ports.tasks)
+        return NotificationDelivery(
+            destination, ports, gateway.settings, NotificationMetrics(target_id)
         )
 
     jobs = [NotificationCleanup(gateway, deliver_to_undefined).job()]
-    for target_settings in settings.notifications.targets:
+    notifications = settings.notifications
+    encode_for_minio = partial(
+        encode_minio_message,
+        endpoint=gateway.settings.endpoint,
+        region=settings.server.region,
+        node_id=gateway.settings.node_id,
+    )
+    for target_settings in notifications.targets:
+        is_minio = target_settings.format == "minio"
+        has_minio_events = is_minio and not notifications.legacy_minio_format
         destination = Destination(
             target_settings.target,
             resources.open_notification_sink(target_settings),
-            partial(encode, is_minio_format=target_settings.format == "minio"),
+            encode_for_minio if has_minio_events else partial(encode, is_minio_format=is_minio),
             1 if target_settings.TYPE == "webhook" else _BROKER_BATCH_SIZE_MAX,
             resources.create_tasks(1, is_awaited=False),
+            has_minio_events,
+            notifications.set_aside_bytes_max,
         )
-        interval_s = settings.notifications.poll_interval_ms / _MS_PER_S
-        jobs.append(deliver(destination, job_ports.open_follower()).job(interval_s))
+        for_retries = replace(
+            destination,
+            sink=resources.open_notification_sink(target_settings),
+            tasks=resources.create_tasks(1, is_awaited=False),
+        )
+        metrics = NotificationMetrics(destination.target.id)
+        delivery = NotificationDelivery(
+            destination, job_ports.open_follower(), gateway.settings, metrics
+        )
+        retries = NotificationRetries(
+            for_retries, job_ports.open_follower(), gateway.settings, metrics
+        )
+        jobs += delivery.job(notifications.poll_interval_ms / _MS_PER_S), retries.job()
     return jobs

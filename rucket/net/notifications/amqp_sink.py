@@ -152,8 +152,10 @@ class _Session:
         """Publishes messages and waits for the broker to confirm them."""
         assert self._channel is not None, "the session must be open"
         target = self._target
-        properties = pika.BasicProperties("application/json", delivery_mode=_PERSISTENT)
         for message in messages:
+            properties = pika.BasicProperties(
+                "application/json", headers=dict(message.headers) or None, delivery_mode=_PERSISTENT
+            )
             self._channel.basic_publish(
                 target.exchange, target.routing_key, message.body, properties, target.is_mandatory
             )

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from kafka import KafkaProducer
-from kafka.errors import KafkaConnectionError, KafkaError
+from kafka.errors import KafkaConnectionError, KafkaError, MessageSizeTooLargeError
 from kafka.net.compat import KafkaNetClient
 from kafka.net.manager import KafkaConnectionManager
 from kafka.net.selector import NetworkSelector
 
-from rucket.model.errors import DeliveryFailedError
+from rucket.model.errors import DeliveryFailedError, MessageRejectedError
 from rucket.net.notifications.broker_addresses import resolve_broker
 
 if TYPE_CHECKING:
@@ -100,7 +100,8 @@ class KafkaSink:
             reason = str(error) if isinstance(error, KafkaError | OSError) else repr(error)
             if self._connections is not None and self._connections.last_error:
                 reason += f" (last connection attempt: {self._connections.last_error})"
-            raise DeliveryFailedError(
+            is_rejected = isinstance(error, MessageSizeTooLargeError)
+            raise (MessageRejectedError if is_rejected else DeliveryFailedError)(
                 f"cannot deliver to the Kafka topic {target.topic} at "
                 f"{', '.join(target.brokers)}: {_DURATION.sub('', reason)}"
             ) from error

@@ -20,8 +20,8 @@ def encode_message(
     """Encodes a message with a single record.
 
     Args:
-        is_minio_format: Whether to use MinIO's names and extra fields, for consumers that were
-            written for MinIO.
+        is_minio_format: Whether to wrap the record in MinIO's envelope, as the setting
+            ``notifications.legacy_minio_format`` does.
     """
     event, name = notification.event, notification.name
     key = f"{event.bucket}/{event.key}"

@@ -61,6 +61,7 @@ _HOUSEKEEPING: Final = (
     commands.ForgetGarbage,
     commands.NoteStream,
     commands.RewrapDataKey,
+    commands.UpdateSetAsideEvents,
 )
 """Routine commands of background jobs, which are recorded only if a request commits them."""
 
@@ -177,6 +178,9 @@ def _describe(command: Record, fields: dict[str, Any]) -> dict[str, object]:
             described |= {"user_name": key.user_name, "access_key_id": key.access_key_id}
         case commands.PutBucketConfiguration(document=document):
             described["is_deleted"] = document is None
+        case commands.UpdateSetAsideEvents(target=target, names=names, due_ms=due_ms):
+            records = [{"name": each.path, "is_deleted": due_ms is None} for each in names]
+            described |= {"name": target, "records": records}
         case commands.NoteStream(notes=notes):
             described["records"] = [
                 {"name": note.key.decode(), "is_deleted": note.value is None} for note in notes

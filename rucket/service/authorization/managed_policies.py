@@ -24,7 +24,7 @@ _ADMIN_OPERATOR_ACTIONS: Final = tuple(
     f"admin:{name}"
     for name in """
     AddNode FinishUpgrade ForgetDevice PauseJob PauseRebalance RemoveNode RetryReplication
-    SetNodeMaintenance StartJob
+    RetrySetAsideEvents SetNodeMaintenance StartJob
     """.split()
 )
 """The actions that the ``RucketOperator`` policy allows in addition to the read-only actions.

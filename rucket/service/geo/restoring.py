@@ -21,7 +21,7 @@ from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
 )
-from rucket.model.feature_versions import EXPIRATIONS_VERSION
+from rucket.model.feature_versions import EXPIRATIONS_VERSION, SET_ASIDE_VERSION
 from rucket.model.records import Record
 from rucket.model.region_messages import (
     Result,
@@ -39,6 +39,7 @@ from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.sending import pieces_of
 from rucket.service.geo.uploads import open_upload, store_piece
+from rucket.service.notifications.set_aside import restore_set_aside
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -47,6 +48,7 @@ from rucket.state.commands import (
     NoteStream,
     StreamNote,
 )
+from rucket.state.delivery.set_aside import totals_by_target
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import TRANSFERS_ID
@@ -180,6 +182,8 @@ class Restore:
             if following is not None:
                 await self._save_progress(following)
             full_sync = following
+        # Events come last, because their consumers may read the objects.
+        await restore_set_aside(self._context, self._source.index)
         await self._record_rejoin_deadline()
         commit_id = self._new_id()
         committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
@@ -207,6 +211,8 @@ class Restore:
         """
         context = self._context
         needed = await context.tasks.run_blocking(self._source.index.read, required_cluster_version)
+        if await context.tasks.run_blocking(self._source.index.read, totals_by_target):
+            needed = max(needed, SET_ASIDE_VERSION)
         deadline_s = context.clock.monotonic_s() + _VERSION_WAIT_S
         while (version := context.index.read(cluster_version)) < needed:
             if context.clock.monotonic_s() >= deadline_s:

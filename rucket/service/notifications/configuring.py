@@ -8,8 +8,9 @@ from rucket.model.configurations import encode_configuration
 from rucket.model.errors import (
     InvalidRequest,
 )
-from rucket.model.feature_versions import NOTIFICATIONS_VERSION
+from rucket.model.feature_versions import MINIO_EVENTS_VERSION, NOTIFICATIONS_VERSION
 from rucket.model.notifications import (
+    MINIO_EVENT_NAMES,
     NOTIFICATION,
     NotificationConfiguration,
     StoredNotifications,
@@ -59,4 +60,11 @@ def check_notifications(
             f"Bucket notifications require cluster version {NOTIFICATIONS_VERSION}. Upgrade all "
             "nodes and finalize the upgrade first."
         )
-    return check_rules(configuration, usable)
+    stored = check_rules(configuration, usable)
+    newer = [name for rule in stored.rules for name in rule.events if name in MINIO_EVENT_NAMES]
+    if newer and version < MINIO_EVENTS_VERSION:
+        raise InvalidRequest(
+            f"The event {newer[0]} requires cluster version {MINIO_EVENTS_VERSION}. Upgrade all "
+            "nodes and finalize the upgrade first."
+        )
+    return stored

@@ -5,9 +5,10 @@ from __future__ import annotations
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
+from msgspec.structs import replace
 from typing_extensions import override
 
-from rucket.model.feature_versions import NOTIFICATIONS_VERSION
+from rucket.model.feature_versions import MINIO_EVENTS_VERSION, NOTIFICATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version
@@ -55,8 +56,10 @@ class AttributedCommits(Commits):
             origin is not None
             and not isinstance(command, commands.Envelope)
             and properties_of(command).has_origin
-            and self._index.read(cluster_version) >= NOTIFICATIONS_VERSION
+            and (version := self._index.read(cluster_version)) >= NOTIFICATIONS_VERSION
         ):
+            if version < MINIO_EVENTS_VERSION:
+                origin = replace(origin, user_agent="")
             encoded = commands.encode_command(command)
             commit_id = cast("commands.Command", command).commit_id
             command = commands.Attributed(commit_id, encoded, origin)

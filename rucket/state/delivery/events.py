@@ -7,11 +7,12 @@ and timestamp in the log. The same log therefore always produces the same events
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.imported_ids import IMPORTED, is_imported
-from rucket.model.notifications import FORM_UPLOAD
+from rucket.model.notifications import FORM_UPLOAD, LIFECYCLE_EXPIRATION
 from rucket.model.records import NULL_VERSION
 from rucket.model.version_ids import format_version_id, version_id_of
 from rucket.state.command_properties import properties_of, unhandled
@@ -35,9 +36,9 @@ from rucket.state.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
     from rucket.model.notifications import EventOrigin
-    from rucket.model.records import VersionName
+    from rucket.model.records import ObjectMetadata, VersionName
     from rucket.ports.log import LogEntry
-    from rucket.state.commands import Command
+    from rucket.state.commands import Command, ObjectChanges
 
 
 @enum.unique
@@ -57,8 +58,13 @@ class EventKind(enum.Enum):
     TAGS_DELETED = "ObjectTagging:Delete"
     ACL_PUT = "ObjectAcl:Put"
     RESTORE_POSTED = "ObjectRestore:Post"
+    RETENTION_PUT = "ObjectRetention:Put"
+    LEGAL_HOLD_PUT = "ObjectLegalHold:Put"
     BUCKET_CREATED = "BucketCreated"
     BUCKET_DELETED = "BucketDeleted"
+
+
+_LOCK_EVENTS: Final = frozenset({EventKind.RETENTION_PUT, EventKind.LEGAL_HOLD_PUT})
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +82,10 @@ class Event:
         renamed_from: The previous key of a renamed object, or an empty string.
         origin: The request or job that caused the event, if the log records it.
         is_replicated: Whether the change was made in another region.
+        is_expiration: Whether a lifecycle rule made the change.
+        bucket_id: The ID of the bucket, or 0 if the command creates the bucket.
+        metadata: The metadata of a new object.
+        version, changes: The subject and the content of an in-place change.
     """
 
     kind: EventKind
@@ -91,6 +101,12 @@ class Event:
     renamed_from: str = ""
     origin: EventOrigin | None = None
     is_replicated: bool = False
+    is_expiration: bool = False
+    # The details below are not compared, so that events stay hashable.
+    bucket_id: int = field(default=0, compare=False)
+    metadata: ObjectMetadata | None = field(default=None, compare=False)
+    version: VersionName | None = field(default=None, compare=False)
+    changes: ObjectChanges | None = field(default=None, compare=False)
 
     def as_s3_events(self) -> tuple[Event, ...]:
         """Splits a rename into a copy and a deletion, because S3 has no rename event."""
@@ -103,11 +119,22 @@ class Event:
             self.bucket,
             self.renamed_from,
         )
-        return self, Event(EventKind.OBJECT_DELETED, *common_fields, origin=self.origin)
+        return self, Event(
+            EventKind.OBJECT_DELETED, *common_fields, origin=self.origin, bucket_id=self.bucket_id
+        )
 
 
-def event_of(entry: LogEntry) -> Event | None:
+def format_event_time(time_ms: int) -> str:
+    """Formats a time for an event message."""
+    seconds, milliseconds = divmod(time_ms, 1000)
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{milliseconds:03}Z"
+
+
+def event_of(entry: LogEntry, *, includes_locks: bool = False) -> Event | None:
     """Returns the event for a command that took effect, or None if the command produces no event.
+
+    Args:
+        includes_locks: Whether changes of retention and legal holds produce events.
 
     Raises:
         UnknownFormatError: The command was written by a newer version of Rucket.
@@ -116,11 +143,21 @@ def event_of(entry: LogEntry) -> Event | None:
     decoded = decode_envelope(entry.payload)
     command = enclosed_command(decoded) if isinstance(decoded, Envelope) else decoded
     event = _event_of(command, entry) if properties_of(command).has_events else None
-    if event is None or not isinstance(decoded, Attributed):
-        return event
+    if event is None or (event.kind in _LOCK_EVENTS and not includes_locks):
+        return None
+    is_revival = isinstance(command, MergeVersion) and command.bucket is not None
+    bucket_id = 0 if is_revival else getattr(command, "bucket_id", 0)
+    if not isinstance(decoded, Attributed):
+        return replace(event, bucket_id=bucket_id)
     is_form = event.kind is EventKind.OBJECT_PUT and decoded.origin.operation == FORM_UPLOAD
     kind = EventKind.OBJECT_POSTED if is_form else event.kind
-    return replace(event, kind=kind, origin=decoded.origin)
+    return replace(
+        event,
+        kind=kind,
+        origin=decoded.origin,
+        bucket_id=bucket_id,
+        is_expiration=decoded.origin.operation == LIFECYCLE_EXPIRATION,
+    )
 
 
 def _event_of(command: Command, entry: LogEntry) -> Event | None:
@@ -142,7 +179,12 @@ def _event_of(command: Command, entry: LogEntry) -> Event | None:
                 marker = marker_name(command, entry.hlc)
                 version_id = _version_id(versioning, marker.hlc, marker.version_id)
             return Event(
-                kind, *common_fields, command.bucket_name, command.key, version_id=version_id
+                kind,
+                *common_fields,
+                command.bucket_name,
+                command.key,
+                version_id=version_id,
+                is_expiration=command.expiration is not None,
             )
         case RenameObject():
             return Event(
@@ -192,6 +234,7 @@ def _version_merged(common_fields: tuple[int, int, bytes], command: MergeVersion
         metadata.owner_id,
         "" if metadata.is_null_version else version_id_of(metadata),
         is_replicated=True,
+        metadata=None if is_marker else metadata,
     )
 
 
@@ -211,7 +254,7 @@ def _version_id(versioning: str, hlc: int, version_id: bytes) -> str:
 
 
 def _object_changed(common_fields: tuple[int, int, bytes], command: ChangeObject) -> Event | None:
-    """Returns the event for an in-place change. S3 reports only tag, ACL and restore changes."""
+    """Returns the event for an in-place change."""
     changes = command.changes
     if changes.tags is not None:
         kind = EventKind.TAGS_PUT if changes.tags else EventKind.TAGS_DELETED
@@ -219,10 +262,21 @@ def _object_changed(common_fields: tuple[int, int, bytes], command: ChangeObject
         kind = EventKind.ACL_PUT
     elif changes.restoration is not None:
         kind = EventKind.RESTORE_POSTED
+    elif changes.retention is not None:
+        kind = EventKind.RETENTION_PUT
+    elif changes.legal_hold is not None:
+        kind = EventKind.LEGAL_HOLD_PUT
     else:
         return None
     bucket_and_key, version_id = (command.bucket_name, command.key), _id_of(command.version)
-    return Event(kind, *common_fields, *bucket_and_key, version_id=version_id)
+    return Event(
+        kind,
+        *common_fields,
+        *bucket_and_key,
+        version_id=version_id,
+        version=command.version,
+        changes=changes,
+    )
 
 
 def _object_created(
@@ -239,4 +293,5 @@ def _object_created(
         command.metadata.etag,
         command.metadata.owner_id,
         _version_id(command.versioning, common_fields[1], command.commit_id),
+        metadata=command.metadata,
     )

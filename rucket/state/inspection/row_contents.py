@@ -29,6 +29,7 @@ from rucket.ports.index import Table
 from rucket.state import rows
 from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH, decode_epoch_row
 from rucket.state.cluster_version import CLUSTER_VERSION
+from rucket.state.delivery.set_aside import decode_set_aside_row
 from rucket.state.entities import ENTITY, key_of_entity_row
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.iam.indexing import link_row_problems
@@ -293,6 +294,7 @@ _DECODERS: dict[Table, Callable[[bytes, bytes], DecodedRow]] = {
         {"name": key.decode()}, rows.REGION_NODE.decode(value)
     ),
     Table.STREAMS: _stream,
+    Table.SET_ASIDE_EVENTS: lambda key, value: DecodedRow(*decode_set_aside_row(key, value)),
     Table.TOMBSTONES: lambda key, value: _history(key, rows.TOMBSTONE.decode(value)),
     Table.CONFLICTS: _conflict,
     Table.REGISTERS: _register,

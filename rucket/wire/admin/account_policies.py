@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument, MalformedPolicy, NoSuchUser
-from rucket.policy.actions import ACTIONS
+from rucket.policy.actions import IDENTITY_ACTIONS
 from rucket.policy.bucket_policy import check_keys_for_version, check_policy
 from rucket.policy.identity_policy import ActionPatterns, check_identity_policy
 from rucket.policy.trust_document import check_trust_policy
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.policy.bucket_policy import BucketPolicy
     from rucket.service.context import ServiceContext
 
-_S3_ACTIONS: Final = frozenset(map(str.lower, {*ACTIONS, "s3:ListAllMyBuckets"}))
+_S3_ACTIONS: Final = frozenset(map(str.lower, IDENTITY_ACTIONS))
 _WARNINGS_MAX: Final = 20
 
 

@@ -45,6 +45,7 @@ from rucket.service.identity.user_administration import NewAccessKey, UserReques
 from rucket.wire.admin import sessions
 from rucket.wire.admin.account import AccountApi
 from rucket.wire.admin.documents import JSON, decode_document, json_response
+from rucket.wire.admin.events import EventAdmin
 from rucket.wire.admin.geo import GeoAdmin
 from rucket.wire.admin.monitoring import MonitoringAdmin
 from rucket.wire.admin.paging import page_query
@@ -143,6 +144,7 @@ class AdminApi:
                 Route("/_cluster/safe-to-destroy", self._safe_to_destroy, methods=["GET"]),
                 Route("/_cluster/lost-objects", self._lost_objects, methods=["GET"]),
                 *AccountApi(context).routes(),
+                *EventAdmin(context).routes(),
                 *GeoAdmin(context).routes(),
                 *MonitoringAdmin(context).routes(),
                 *ServiceKeyAdmin(context).routes(),

@@ -60,6 +60,10 @@ _TABLE: Final = """
     GET     /_admin/v1/jobs                                       ListJobs
     POST    /_admin/v1/jobs/{name}                                PauseJob
     POST    /_admin/v1/jobs/{name}/start                          StartJob
+    GET     /_admin/v1/set-aside-events                           ListSetAsideEvents
+    GET     /_admin/v1/set-aside-events/{target}                  ListSetAsideEvents
+    POST    /_admin/v1/set-aside-events/{target}/retry            RetrySetAsideEvents
+    POST    /_admin/v1/set-aside-events/{target}/discard          DiscardSetAsideEvents
     POST    /_admin/v1/sessions/revoke                            RevokeSessions
     GET     /_cluster/status                                      GetClusterStatus
     GET     /_cluster/nodes                                       ListNodes

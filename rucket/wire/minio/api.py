@@ -42,12 +42,13 @@ from rucket.wire.minio import (
     users,
 )
 from rucket.wire.minio.call import AdminCall
+from rucket.wire.minio.configuration import REFUSED_ROUTES
 from rucket.wire.minio.errors import MinioError, error_response
 from rucket.wire.minio.unsupported import unsupported_error
 from rucket.wire.s3.protocol.body import NO_BODY, read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.sigv4 import header_auth
-from rucket.wire.sigv4.canonical_request import SignedRequest, canonical_query
+from rucket.wire.sigv4.canonical_request import SignedRequest, minio_canonical_query
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -163,7 +164,7 @@ def _route_of(method: str, path: str) -> Route:
             f"Rucket supports only version {_VERSION} of MinIO's admin API.",
             HTTPStatus.UPGRADE_REQUIRED,
         )
-    route = ROUTES.get(f"{method} {name}")
+    route = ROUTES.get(f"{method} {name}") or REFUSED_ROUTES.get(f"{method} {name}")
     if route is None:
         raise unsupported_error(name)
     return route
@@ -199,17 +200,9 @@ def authenticate(context: GatewayContext, exchange: Exchange) -> Signer:
         signing_context = header_auth.verify(request, parsed, secret, now_ms)
     except SignatureDoesNotMatch:
         parsed = msgspec.structs.replace(
-            parsed, canonical_query=_sorted_by_name(exchange.raw_query)
+            parsed, canonical_query=minio_canonical_query(exchange.raw_query)
         )
         signing_context = header_auth.verify(request, parsed, secret, now_ms)
     record_authenticated(context, credentials.requester, parsed.access_key_id)
     exchange.access_key_id = parsed.access_key_id
     return Signer(credentials.requester, signing_context, secret)
-
-
-def _sorted_by_name(raw_query: bytes) -> str:
-    """Returns the query as mc signs it. Unlike AWS's clients, mc does not sort the values of a
-    repeated parameter.
-    """
-    pairs = [canonical_query(parameter) for parameter in raw_query.split(b"&") if parameter]
-    return "&".join(sorted(pairs, key=lambda pair: pair.partition("=")[0]))

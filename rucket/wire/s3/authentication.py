@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import AccessDenied
+from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
 from rucket.policy.requester import ANONYMOUS, Requester
 from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
@@ -20,6 +20,7 @@ from rucket.wire.http.url_headers import headers_from_query
 from rucket.wire.sigv2 import authentication as version_2
 from rucket.wire.sigv4 import authentication as version_4
 from rucket.wire.sigv4 import header_auth
+from rucket.wire.sigv4.canonical_request import minio_canonical_query
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import SigningContext, headers_not_signed
 
@@ -49,12 +50,17 @@ class Authenticated(msgspec.Struct, frozen=True):
 
 
 def authenticate(
-    context: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str = ""
+    context: ServiceContext,
+    request: SignedRequest,
+    now_ms: int,
+    host_bucket: str = "",
+    valid_at_ms: int = 0,
 ) -> Authenticated:
     """Authenticates an incoming request.
 
     Args:
         host_bucket: the bucket in the Host header, which Signature Version 2 signs.
+        valid_at_ms: a later time at which the credentials of a long request must still be valid.
 
     Raises:
         InvalidAccessKeyId: no user has the access key.
@@ -62,12 +68,21 @@ def authenticate(
         S3Error: the signature is malformed, expired or wrong.
     """
     if version_2.is_used_by(request):
-        return _authenticate_by_version_2(context, request, now_ms, host_bucket)
+        return _authenticate_by_version_2(context, request, now_ms, host_bucket, valid_at_ms)
     parsed = version_4.parse(request, signing_regions(context.settings))
     if parsed is None:
         return Authenticated(ANONYMOUS, _context_without_signature(request.headers), "")
-    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
-    signing_context = version_4.verify(request, parsed, credentials.secret_access_key, now_ms)
+    credentials = resolve_credentials(
+        context, parsed.access_key_id, parsed.security_token, valid_at_ms or now_ms
+    )
+    try:
+        signing_context = version_4.verify(request, parsed, credentials.secret_access_key, now_ms)
+    except SignatureDoesNotMatch:
+        if parsed.expires_s is not None or b"&events=" not in request.raw_query:
+            raise
+        query = minio_canonical_query(request.raw_query)
+        parsed = msgspec.structs.replace(parsed, canonical_query=query)
+        signing_context = version_4.verify(request, parsed, credentials.secret_access_key, now_ms)
     record_authenticated(context, credentials.requester, parsed.access_key_id)
     return Authenticated(credentials.requester, signing_context, parsed.access_key_id)
 
@@ -91,12 +106,14 @@ def authenticate_iam_request(
 
 
 def _authenticate_by_version_2(
-    context: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str
+    context: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str, valid_at_ms: int
 ) -> Authenticated:
     parsed = version_2.parse(request)
     if not parsed.is_url and (unsigned := headers_from_query(request.raw_query)):
         raise headers_not_signed(unsigned)
-    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
+    credentials = resolve_credentials(
+        context, parsed.access_key_id, parsed.security_token, valid_at_ms or now_ms
+    )
     version_2.verify(request, parsed, credentials.secret_access_key, host_bucket, now_ms)
     signing_context = _context_without_signature(request.headers)
     record_authenticated(context, credentials.requester, parsed.access_key_id)

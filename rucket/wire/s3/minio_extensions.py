@@ -10,10 +10,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _REFUSALS: Final = {
-    "events": (
-        "`mc watch` (ListenBucketNotification). Add a notification target to the settings, and "
-        "send events to it with `mc event add`"
-    ),
     "replication-check": "MinIO's replication check. Use `rucket admin replication status`",
     "replication-metrics": "`mc replicate status`. Use `rucket admin replication status`",
     "replication-reset": "`mc replicate resync`. Use `rucket admin replication retry`",
@@ -23,8 +19,6 @@ _REFUSALS: Final = {
 
 def refuse_minio_extensions(query: Mapping[str, str]) -> None:
     """Checks the query of a request that has no object key.
-
-    Call this before authentication, because ``mc watch`` does not follow S3's signing rules.
 
     Raises:
         OperationNotImplemented: A parameter selects an operation that only MinIO has.

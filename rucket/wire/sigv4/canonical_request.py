@@ -92,6 +92,14 @@ def canonical_query(raw_query: bytes) -> str:
     return "&".join(map("=".join, pairs))
 
 
+def minio_canonical_query(raw_query: bytes) -> str:
+    """Returns the query as mc signs it. Unlike AWS's clients, mc does not sort the values of a
+    repeated parameter.
+    """
+    pairs = [canonical_query(parameter) for parameter in raw_query.split(b"&") if parameter]
+    return "&".join(sorted(pairs, key=lambda pair: pair.partition("=")[0]))
+
+
 def _canonical_parameter(parameter: bytes) -> tuple[str, str]:
     name, _, value = parameter.replace(b"+", b" ").partition(b"=")
     if b"%" in parameter:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from rucket.backup.cluster_backup import choose_backup, restore_cluster
 from rucket.daemon.wiring.build import build_bucket_logs
 from rucket.datadir.run_files import absent_replicas_file
+from rucket.model.errors import MessageRejectedError
 from rucket.model.records import PlacementChoice
 from rucket.observe.device_metrics import DeviceState
 from rucket.ports.index import Table
@@ -24,6 +25,7 @@ from tests.simulation.cluster.scenarios import DirectedRun, Scenario
 from tests.simulation.geo.region_world import CONFLICT_MS
 from tests.simulation.geo.scenario import run_scenario
 from tests.simulation.job_coverage.server import Server, wait_for
+from tests.simulation.outside import check_order_per_key
 from tests.simulation.remote_store import RemoteStore
 from tests.simulation.workload import KEYS
 from tests.simulation.world import CREDENTIALS, DEVICES
@@ -169,10 +171,17 @@ async def _notification_arrives(server: Server) -> None:
         b"<Queue>arn:minio:sqs::hook:webhook</Queue></QueueConfiguration>"
         b"</NotificationConfiguration>",
     )
+    server.outside.bad_keys = {"bucket/bad": MessageRejectedError}
+    await server.do("PUT /bucket/bad")
+    await server.do("PUT /bucket/bad")
     await server.do("PUT /bucket/new")
     server.cut_power()
     messages = server.outside.notifications["hook:webhook"]
     await server.until(lambda: any(each.key == "bucket/new" for each in messages))
+    server.cut_power()
+    server.outside.bad_keys, server.outside.failure_rate = {}, 0.0
+    await server.until(lambda: len({each for each in messages if each.key == "bucket/bad"}) == 2)
+    check_order_per_key(messages)
 
 
 @_on_server(JobName.AUDIT, audit={"file": "/audit/audit.log"})

@@ -7,6 +7,7 @@ from functools import partial
 
 from tests.simulation.final_checks import check_rows
 from tests.simulation.geo.agreement import RegionsDisagreeError
+from tests.simulation.outside import check_order_per_key
 from tests.simulation.product import claims
 from tests.simulation.product.deployment import StuckError
 from tests.simulation.product.plan import PLAIN, REPLICA, VERSIONED, Feature
@@ -34,8 +35,27 @@ async def check_final_state(deployment, writes):
     await until_converged(deployment)
     if Feature.BUCKET_REPLICATION in deployment.plan.features:
         await _retry_bucket_replication(deployment)
+    if Feature.NOTIFICATIONS in deployment.plan.features:
+        await deployment.gather(map(_retry_events, deployment.regions.values()))
     await _until_none(deployment, partial(_undelivered, deployment, writes), NotDeliveredError)
+    if Feature.NOTIFICATIONS in deployment.plan.features:
+        await _release_set_aside(deployment, writes)
     await deployment.gather(_check_data(deployment, it) for it in deployment.regions.values())
+
+
+async def _release_set_aside(deployment, writes):
+    """Repairs the consumers. Their rejected events must then arrive, in order per key."""
+    for region in deployment.regions.values():
+        region.outside.bad_keys.clear()
+        await _retry_events(region)
+    await _until_none(deployment, partial(_undelivered, deployment, writes), NotDeliveredError)
+    for region in deployment.regions.values():
+        check_order_per_key(region.outside.notifications["hook:webhook"])
+
+
+async def _retry_events(region):
+    region.outside.failure_rate = 0.0
+    await region.require("POST", "/_admin/v1/set-aside-events/hook:webhook/retry", b'{"all": true}')
 
 
 async def _retry_bucket_replication(deployment):
@@ -89,5 +109,5 @@ def _undelivered(deployment, writes):
         }
         for write, etag in writes.items():
             is_due = write.region is region.contents and write.path.startswith(f"/{PLAIN}/")
-            if is_due and etag not in etags:
+            if is_due and etag not in etags and write.path[1:] not in region.outside.bad_keys:
                 yield f"{region.name} sent no notification for {write.write_id}"

@@ -10,6 +10,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.model.errors import MessageRejectedError
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
@@ -18,7 +19,7 @@ from tests.simulation.geo.region_world import serve_both
 from tests.simulation.outside import Outside
 from tests.simulation.product.contents import Contents
 from tests.simulation.product.model import DAY_S
-from tests.simulation.product.plan import Feature
+from tests.simulation.product.plan import PLAIN, Feature
 from tests.simulation.product.servers import RegionCluster, SingleServer
 from tests.simulation.s3_client import S3Client, UnexpectedAnswerError
 from tests.simulation.world import CREDENTIALS, DEVICES
@@ -93,6 +94,7 @@ class Region:
         self.settings = _world_settings(deployment.plan, self.keys)
         self.outside = Outside(scheduler, f"{prefix}outside")
         self.outside.failure_rate = 0.2
+        self.outside.bad_keys[f"{PLAIN}/key-0"] = MessageRejectedError
         self.client_count = 0
         self.is_closed = self.is_destroyed = self._is_locked = False
         self.procedures = []

@@ -10,9 +10,11 @@ from functools import partial
 from rucket.jobs.log_follower import FollowerPorts
 from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
+from rucket.jobs.notification_retries import NotificationRetries
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.model.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
+from rucket.net.notifications.minio_messages import encode_minio_message
 from rucket.ports.log import LogEntry
 from rucket.service.notifications.origins import AttributedCommits
 from rucket.state.commands import encode_command
@@ -54,6 +56,12 @@ class Sink:
             raise DeliveryFailedError("the target is down")
         self.batches.append([json.loads(message.body) for message in messages])
 
+    def close(self):
+        pass
+
+    def set_aside(self, count):
+        self.counts["set aside"] = count
+
     def keep_alive(self):
         pass
 
@@ -91,12 +99,14 @@ class Sink:
 class World:
     """A server. It is also the `Commits` port that records the log, and the log's reader."""
 
-    def __init__(self):
-        self.node = Node(replace(SETTINGS, notification_targets=(HOOK, QUEUE, TOPIC)))
+    def __init__(self, **settings):
+        self.node = Node(replace(SETTINGS, notification_targets=(HOOK, QUEUE, TOPIC), **settings))
         self.index = self.node.index
         self.entries = []
         self.first_kept = 1
-        self.gateway = replace(self.node.gateway, commits=AttributedCommits(self, self.index))
+        self.gateway = replace(
+            self.node.gateway, commits=AttributedCommits(self, self.index), open_log=lambda: self
+        )
         application = make_app(self.gateway)
         self.root, self.alice, self.bob, self.nobody = (
             Client(application, user) for user in (ROOT, ALICE, BOB, None)
@@ -111,6 +121,9 @@ class World:
         if after + 1 < self.first_kept:
             raise LogPositionLostError(after, self.first_kept)
         return self.entries[after:last]
+
+    def close(self):
+        pass
 
     async def configure(self, *rules, client=None):
         client = client or self.alice
@@ -130,6 +143,23 @@ class World:
         ports = FollowerPorts(self.index, self, self, gateway.tasks, gateway.clock, gateway.random)
         destination = Destination(target, sink, encode, batch_size_max, gateway.tasks)
         return NotificationDelivery(destination, ports, gateway.settings, metrics or sink)
+
+    def minio_jobs(self, sink, target=HOOK, batch_size_max=1, set_aside_bytes_max=1 << 20):
+        """Returns the delivery and the retries of a target with MinIO's format."""
+        gateway = self.gateway
+        encode = partial(encode_minio_message, region="eu", node_id="node", endpoint="")
+        ports = FollowerPorts(self.index, self, self, gateway.tasks, gateway.clock, gateway.random)
+        destination = Destination(
+            target,
+            sink,
+            encode,
+            batch_size_max,
+            gateway.tasks,
+            has_minio_events=True,
+            set_aside_bytes_max=set_aside_bytes_max,
+        )
+        arguments = destination, ports, gateway.settings, sink
+        return NotificationDelivery(*arguments), NotificationRetries(*arguments)
 
     async def drain(self, delivery):
         self.node.clock.now_ms += 2000  # The position is recorded once per second.

@@ -57,7 +57,7 @@ async def test_a_message_names_the_requester_the_rule_and_the_object():
     assert (described["key"], described["size"]) == ("a/red+flower%2B%C3%A9.jpg", 3)
 
 
-async def test_the_minio_format_has_minios_envelope_and_names():
+async def test_the_legacy_minio_format_has_minios_envelope_and_names():
     world = World()
     await world.configure(rule())
     await world.put("a/b%20c")

@@ -70,6 +70,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "EventsBehind": [("events_backlog_records", 5, 6)],
     "NotificationsLost": [("notification_last_loss_timestamp_seconds", _NOW_S - 3600, _NOW_S)],
     "NotificationsDelayed": [("notification_oldest_event_age_seconds", 300, 301)],
+    "NotificationsSetAside": [("notification_set_aside_events", 0, 1)],
     "NotificationsRefused": [("notification_refused_total", 0, 1)],
     "RoleTrustsAnyRepository": [("role_trusts_any_repository", 0, 1)],
     "AuditRecordsDropped": [("audit_records_dropped_total", 0, 1)],

@@ -1,0 +1,217 @@
+"""Listening for events, in an application with a fake log."""
+
+import asyncio
+import hashlib
+import json
+from collections import deque
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import pytest
+
+from rucket.service.notifications import live_events
+from rucket.wire.s3 import event_listening
+from rucket.wire.sigv4.canonical_request import SignedRequest
+from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
+from tests.support.polling import wait_until_async
+from tests.unit.fakes import ALICE, NOW_MS
+from tests.unit.in_process_client import HOST, Transfer
+from tests.unit.jobs.notification_world import World
+from tests.unit.wire.user_below import user_below
+
+EVENTS = "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*"
+ACTION = "s3:ListenBucketNotification"
+
+
+@pytest.fixture(autouse=True)
+def short_intervals(monkeypatch):
+    monkeypatch.setattr(live_events, "POLL_INTERVAL_S", 0.002)
+    monkeypatch.setattr(event_listening, "CHECK_INTERVAL_S", 0.01)
+
+
+class Listener(Transfer):
+    """A client that stops reading while `is_reading` is cleared."""
+
+    def __init__(self):
+        super().__init__(deque())
+        self.is_reading = asyncio.Event()
+
+    async def send(self, message):
+        await super().send(message)
+        await self.is_reading.wait()
+
+    @property
+    def lines(self):
+        lines = self.answer().body.splitlines()
+        assert b"0" not in lines, "the response must never look complete"
+        return [json.loads(line) for line in lines if line.startswith(b"{")]
+
+    @property
+    def paths(self):
+        records = [each["s3"] for line in self.lines for each in line["Records"] or ()]
+        return [f"{each['bucket']['name']}/{each['object']['key']}" for each in records]
+
+    async def until(self, path):
+        self.is_reading.set()
+        await wait_until_async(lambda: path in self.paths, path)
+        return self.paths
+
+    async def error(self):
+        self.is_reading.set()
+        await wait_until_async(lambda: self.answer().is_complete, "the end of the stream")
+        return self.lines[-1]["Err"]
+
+
+@asynccontextmanager
+async def listening(client, target=f"/photos?{EVENTS}", headers=None):
+    listener = Listener()
+    task = asyncio.create_task(client.exchange("GET", target, listener, b"", headers or {}))
+    try:
+        await wait_until_async(lambda: listener.sent, "a response")
+        yield listener
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+async def status_of(*arguments):
+    async with listening(*arguments) as listener:
+        return listener.answer().status
+
+
+async def new_world(**settings):
+    world = World(**settings)
+    world.node.gateway = world.gateway
+    await world.configure()
+    return world
+
+
+def statement(action=ACTION, resource="photos", effect="Allow"):
+    return {"Effect": effect, "Action": action, "Resource": f"arn:aws:s3:::{resource}"}
+
+
+async def test_a_listener_gets_the_matching_changes_that_took_effect_after_it_connected():
+    world = await new_world()
+    await world.put("a/old.jpg")
+    async with listening(world.alice, f"/photos?{EVENTS}&prefix=a/&suffix=.jpg") as listener:
+        await world.alice.request("DELETE", "/photos/a/missing.jpg")
+        await world.put("a/x%20y.jpg", "b/1.jpg", "a/1.png", "a/z.jpg")
+
+        assert await listener.until("photos/a/z.jpg") == ["photos/a/x y.jpg", "photos/a/z.jpg"]
+
+
+@pytest.mark.parametrize(
+    ("statements", "bucket", "status"),
+    [
+        ([statement()], "photos", 200),
+        ([statement(resource="photos/*")], "photos", 200),
+        ([statement("s3:ListenNotification", "*")], "", 200),
+        ([statement(resource="*")], "", 403),
+        ([statement("s3:*", "photos/mine/*")], "photos", 403),
+        ([statement("s3:ListBucket")], "photos", 403),
+        ([statement("s3:*", "*"), statement(effect="Deny")], "photos", 403),
+        ([statement("s3:*", "*"), statement("s3:ListBucket", effect="Deny")], "photos", 403),
+    ],
+)
+async def test_listening_needs_its_own_permission(statements, bucket, status):
+    user = await user_below(await new_world())
+    await user.may(*statements)
+
+    assert await status_of(user.client, f"/{bucket}?{EVENTS}") == status
+
+
+async def test_strangers_and_invalid_requests_are_refused():
+    world = await new_world()
+
+    assert await status_of(world.bob) == await status_of(world.nobody) == 403
+    assert await status_of(world.nobody, f"/?{EVENTS}") == 403
+    assert await status_of(world.alice, f"/missing?{EVENTS}") == 404
+    assert await status_of(world.alice, "/photos?events=s3:ObjectAccessed:*") == 501
+    for query in ("events=", "events=put", f"{EVENTS}&ping=0", "events=s3:ObjectTagging:*"):
+        assert await status_of(world.alice, f"/photos?{query}") == 400
+
+
+async def test_no_change_after_a_revocation_is_sent():
+    world = await new_world()
+    user = await user_below(world)
+    await user.may(statement())
+    async with listening(user.client) as listener:
+        await world.put("before")
+        await listener.until("photos/before")
+        await user.may(statement("s3:GetObject"))
+        await world.put("after")
+
+        assert "AccessDenied" in await listener.error()
+        assert listener.paths == ["photos/before"]
+
+
+async def test_a_stream_outlives_its_signature_but_not_its_session():
+    world = await new_world()
+    form = b"Action=GetSessionToken&Version=2011-06-15&DurationSeconds=3600"
+    credentials = SigningCredentials(ALICE.access_key_id, ALICE.secret_access_key, service="sts")
+    request = SignedRequest("POST", b"/", b"", {"host": HOST})
+    signature = sign_headers(request, credentials, NOW_MS, hashlib.sha256(form).hexdigest())
+    issued = await world.nobody.request("POST", "/", form, signature)
+    names = "AccessKeyId", "SecretAccessKey", "SessionToken"
+    key, secret, token = (issued.xml.findtext(f".//{{*}}{name}") for name in names)
+    user = replace(world.alice.user, access_key_id=key, secret_access_key=secret)
+    client, headers = replace(world.alice, user=user), {"x-amz-security-token": token}
+    async with listening(client, f"/photos?{EVENTS}&ping=10", headers) as listener:
+        listener.is_reading.set()
+        await world.put("a")
+        await listener.until("photos/a")
+        world.node.clock.now_ms += 3_000_000
+        await wait_until_async(lambda: {"Records": None} in listener.lines, "a ping")
+        world.node.clock.now_ms += 600_000
+
+        assert "ExpiredToken" in await listener.error()
+
+
+@pytest.mark.parametrize("bucket", ["", "photos"])
+async def test_the_events_of_a_deleted_bucket_go_only_to_its_owner(bucket):
+    world = await new_world()
+    async with listening(world.alice, f"/{bucket}?{EVENTS}") as listener:
+        for client, key in ((world.alice, "first"), (world.bob, "secret"), (world.alice, "next")):
+            await client.request("PUT", "/photos")
+            await client.request("PUT", f"/photos/{key}")
+            await client.request("DELETE", f"/photos/{key}")
+            assert (await client.request("DELETE", "/photos")).status == 204
+        await world.configure()
+        await world.put("last")
+
+        keys = [path.removeprefix("photos/") for path in await listener.until("photos/last")]
+        assert keys == ["first", "first", "next", "next", "last"]
+
+
+async def test_a_slow_listener_gets_an_error_and_delays_no_other(monkeypatch):
+    monkeypatch.setattr(live_events, "BUFFER_BYTES_MAX", 2000)
+    world = await new_world()
+    async with listening(world.alice) as slow, listening(world.alice) as fast:
+        for key in "abcd":
+            await world.put(key)
+            await fast.until(f"photos/{key}")
+
+        assert "too slowly" in await slow.error()
+        assert slow.paths == []
+
+
+async def test_a_truncated_log_ends_the_stream_and_a_new_stream_works():
+    world = await new_world()
+    async with listening(world.alice) as listener:
+        world.first_kept = len(world.entries) + 2
+        await world.put("lost")
+        assert "cannot follow" in await listener.error()
+    async with listening(world.alice) as listener:
+        await world.put("a")
+        assert await listener.until("photos/a") == ["photos/a"]
+
+
+async def test_listeners_have_their_own_limit_and_end_at_shutdown():
+    world = await new_world(listeners_max=1, requests_in_flight_max=1)
+    assert await status_of(world.alice) == 200
+    async with listening(world.alice) as listener:
+        await world.put("a")
+        assert await status_of(world.alice) == 503
+        world.gateway.singleton(live_events.LiveEvents).close()
+
+        assert "shutting down" in await listener.error()

@@ -22,6 +22,7 @@ from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import REVIVAL_VERSION
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
+from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
 from rucket.model.region_messages import (
     BARRIER,
@@ -522,7 +523,7 @@ def _target_of(
 
 def upload_name(metadata: ObjectMetadata) -> str:
     """Returns the name of the upload in which a version's pieces are assembled."""
-    return f"{metadata.hlc:016x}{metadata.version_id.hex()}"
+    return f"{metadata.hlc:016x}{metadata.version_id[:ID_SIZE_BYTES].hex()}"
 
 
 def transfers_of(snapshot: Snapshot, name: str) -> list[MultipartUpload]:

@@ -24,6 +24,7 @@ PROGRAMS = {
     "mc": "MinIO's client, which sets up site replication",
     "garage": "Garage executable to compare with",
     "postgres": "PostgreSQL's server executable (default: the installed version)",
+    "rclone": "rclone executable to compare with",
     "baseline": "another rucket executable to compare with",
 }
 

@@ -83,3 +83,7 @@ bench-regions: .venv/installed ## Measure replication lag, catch-up and failover
 .PHONY: bench-memory
 bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
 	@.venv/bin/python -m loadtests.bench.memory $(ARGS)
+
+.PHONY: bench-import
+bench-import: .venv/installed ## Measure the object import's speed and memory: make bench-import ARGS="--minio FILE --rclone FILE"
+	@.venv/bin/python -m loadtests.bench.imports $(ARGS)

@@ -18,6 +18,8 @@ from rucket.cli.admin.options import (
     print_json,
 )
 from rucket.cli.command_group import command_group
+from rucket.cli.import_objects import EPILOG, abandon_import, import_objects, import_status
+from rucket.cli.import_output import printable
 from rucket.migration.archives import read_exports
 from rucket.migration.buckets import BucketImport
 from rucket.migration.destination import Destination, RefusedError
@@ -27,7 +29,7 @@ from rucket.migration.report import Item, Report, Status
 from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock, SystemRandom
 
-app = command_group("import", "Import users, policies and bucket settings from MinIO.")
+app = command_group("import", "Import settings from MinIO, and objects from any S3 store.")
 
 _EPILOG: Final = """The command needs the root user's credentials, like `rucket admin`. It never
 replaces or deletes anything, so you can run it again. The exit code is 1 if an item has the status
@@ -102,10 +104,10 @@ def import_settings(
     def print_item(item: Item) -> None:
         if output is Format.TEXT:
             typer.echo(
-                _printable(f"{_label(item.status, dry_run=dry_run):<12}  {item.kind} {item.name}")
+                printable(f"{_label(item.status, dry_run=dry_run):<12}  {item.kind} {item.name}")
             )
             for note in item.notes:
-                typer.echo(_printable(f"{'':<16}{note}"))
+                typer.echo(printable(f"{'':<16}{note}"))
 
     report = Report(print_item)
     if identities is not None:
@@ -142,10 +144,10 @@ def import_settings(
         raise typer.Exit(1)
 
 
+app.command("objects", epilog=EPILOG)(import_objects)
+app.command("status")(import_status)
+app.command("abandon")(abandon_import)
+
+
 def _label(status: Status, *, dry_run: bool) -> str:
     return "would create" if dry_run and status is Status.CREATED else status.value
-
-
-def _printable(text: str) -> str:
-    """Escapes control characters, because names from an export archive are untrusted."""
-    return "".join(each if each.isprintable() else repr(each)[1:-1] for each in text)

@@ -121,7 +121,7 @@ def refuse_minio_data(path: Path) -> None:
         raise DataDirectoryError(
             f"{path} contains MinIO's data (.minio.sys), which Rucket cannot read. Nothing was "
             "changed. Start Rucket on an empty directory or a new volume, and copy the objects "
-            "from a running MinIO server with `rclone` or `mc mirror`"
+            "from a running MinIO server with `rucket import objects`"
         )
 
 

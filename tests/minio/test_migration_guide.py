@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import random
+import re
 import subprocess
 import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,8 +22,10 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.minio.programs import find_program, running_minio
+from tests.minio.object_imports import history
+from tests.minio.programs import running_minio
 from tests.support.markdown_text import BLOCK
+from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
@@ -38,7 +46,7 @@ _POLICIES = {
         {"Effect": "Allow", "Action": ["admin:Heal"]},
     ],
     "read": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": _PHOTOS}],
-    # Rucket stores a translation of this bucket policy, which `mc mirror` must not replace.
+    # Rucket stores a translation of this bucket policy.
     "anonymous": [
         {"Effect": effect, "Principal": "*", "Action": ["s3:GetObject"], "Resource": [resource]}
         for effect, resource in (
@@ -139,25 +147,51 @@ def _permissions(endpoint: str) -> set[tuple[str | None, str]]:
     return allowed
 
 
-def _properties(s3: Any, bucket: str) -> dict[str, object]:
-    """Returns a value for each row of the guide's table that can be compared exactly."""
-    found = s3.get_object(Bucket=bucket, Key="record", ChecksumMode="ENABLED")
-    versions = s3.list_object_versions(Bucket=bucket, Prefix="record")["Versions"]
-    return {
-        "Data of the current version": found["Body"].read(),
-        "Content headers and user metadata": (found["CacheControl"], found["Metadata"]["author"]),
-        "Tags": s3.get_object_tagging(Bucket=bucket, Key="record")["TagSet"],
-        "Retention and legal hold": (
-            found.get("ObjectLockRetainUntilDate"),
-            found.get("ObjectLockLegalHoldStatus"),
-        ),
-        "Storage class": found.get("StorageClass"),
-        "Empty objects whose keys end in `/`": s3.list_objects_v2(Bucket=bucket)["KeyCount"],
-        "Old versions and delete markers": len(versions),
-        "Version IDs": found["VersionId"],
-        "Last-Modified": versions[0]["LastModified"],
-        "Checksums such as SHA-256": found.get("ChecksumSHA256"),
-    }
+class _Application:
+    """Writes, tags and deletes versions in a thread, and records what each version ID contains."""
+
+    def __init__(self, s3):
+        self.recorded = {}
+        self._s3 = s3
+        self._stopping = threading.Event()
+
+    @contextmanager
+    def running(self):
+        with ThreadPoolExecutor(1) as pool:
+            writing = pool.submit(self._write)
+            try:
+                yield
+            finally:
+                self._stopping.set()
+                writing.result()
+
+    def await_versions(self, count):
+        goal = len(self.recorded) + count
+        wait_until(lambda: len(self.recorded) >= goal)
+
+    def _write(self):
+        s3, generator = self._s3, random.Random(1)
+        while not self._stopping.is_set():
+            key, body = f"app/{generator.randrange(50)}", generator.randbytes(2000)
+            self.recorded[key, s3.put_object(Bucket="photos", Key=key, Body=body)["VersionId"]] = (
+                body
+            )
+            key, version_id = generator.choice(list(self.recorded))
+            version = {"Bucket": "photos", "Key": key, "VersionId": version_id}
+            match generator.randrange(10):
+                case 0:
+                    s3.delete_object(Bucket="photos", Key=key)
+                case 1:
+                    s3.delete_object(**version)
+                    del self.recorded[key, version_id]
+                case 2:
+                    tags = [{"Key": "state", "Value": body[:4].hex()}]
+                    s3.put_object_tagging(**version, Tagging={"TagSet": tags})
+
+
+def _shapes(report):
+    """Returns the lines of a report without their numbers and units."""
+    return set(re.sub(r"\d[\d,.]*( \w*B)?", "N", report).splitlines())
 
 
 def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> None:
@@ -169,9 +203,8 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         running_minio(tmp_path / "minio") as minio,
         RucketProcess(tmp_path / "r", config) as rucket,
     ):
-        programs = (Path(sys.executable).parent, find_program("rclone").parent)
         environment = mc.environment | {
-            "PATH": os.pathsep.join([*map(str, programs), mc.environment["PATH"]]),
+            "PATH": os.pathsep.join([str(Path(sys.executable).parent), mc.environment["PATH"]]),
             "HOME": str(tmp_path),
             "MINIO_URL": minio.endpoint,
             "MINIO_ROOT_USER": minio.access_key,
@@ -202,16 +235,28 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
 
         run(export)
         preview = run(dry_run)
-        (excerpt,) = [block for _, language, block in BLOCK.findall(_GUIDE) if language == "text"]
+        excerpt, sample = [
+            block for _, language, block in BLOCK.findall(_GUIDE) if language == "text"
+        ]
         assert set(excerpt.splitlines()) <= set(preview.splitlines()), preview
         assert new.list_buckets()["Buckets"] == []
         assert "ExpiredObjectAllVersions was left out" in run(real_run)
-        run(copy)
-        old.put_object(Bucket="photos", Key="changed", Body=b"changed later")
-        old.delete_object(Bucket="photos", Key="deleted")
-        rclone_copy = "rclone copy --metadata old:records new:by-rclone"
-        new.create_bucket(Bucket="by-rclone", ObjectLockEnabledForBucket=True)
-        run(f"{final_copy}\n{rclone_copy}")
+        application = _Application(_client(*minio))
+        with application.running():
+            application.await_versions(200)
+            run(copy)
+            old.put_object(Bucket="photos", Key="changed", Body=b"changed later")
+            old.delete_object(Bucket="photos", Key="deleted")
+            application.await_versions(50)
+        stopped_s = time.perf_counter()
+        report = run(f"{copy.splitlines()[0]}\n{final_copy}")
+        print(f"{report}Writers stopped for {time.perf_counter() - stopped_s:.1f} s.")
+        assert _shapes(sample) <= _shapes(report)
+        for (key, version_id), body in application.recorded.items():
+            found = new.get_object(Bucket="photos", Key=key, VersionId=version_id)
+            assert found["Body"].read() == body
+        for bucket in ("photos", "records"):
+            assert history(new, bucket) == history(old, bucket)
         assert "\ncreated: 0," in run(f"{clean_up}\n{export}\n{real_run}")
 
         assert new.get_object(Bucket="photos", Key="changed")["Body"].read() == b"changed later"
@@ -225,9 +270,3 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         assert len(new.get_bucket_lifecycle_configuration(Bucket="photos")["Rules"]) == 3
         lock = new.get_object_lock_configuration(Bucket="records")["ObjectLockConfiguration"]
         assert lock["Rule"]["DefaultRetention"] == {"Mode": "GOVERNANCE", "Days": 1}
-        original = _properties(old, "records")
-        copies = [_properties(new, bucket) for bucket in ("records", "by-rclone")]
-        for name, value in original.items():
-            (row,) = [line for line in _GUIDE.splitlines() if line.startswith(f"| {name} |")]
-            claimed = [cell.strip() == "Kept" for cell in row.split("|")[2:4]]
-            assert [each[name] == value for each in copies] == claimed, name

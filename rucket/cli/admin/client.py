@@ -118,6 +118,16 @@ class AdminClient:
         """The access key that `request` uses for signing."""
         return self._credentials
 
+    @property
+    def url(self) -> str:
+        """The server's URL."""
+        return self._endpoint.geturl()
+
+    @property
+    def tls_context(self) -> ssl.SSLContext | None:
+        """The TLS context that verifies the server, or None for the default CAs."""
+        return self._tls_context
+
     def send(
         self, request: SignedRequest, content: bytes, credentials: SigningCredentials
     ) -> tuple[int, bytes]:

@@ -11,4 +11,6 @@
 
 Everything runs on the event loop thread, so a request needs no thread switch. The kernel reads
 request bodies directly into the buffers that the application receives.
+
+`stream_client` is a separate client that uses the same parser.
 """

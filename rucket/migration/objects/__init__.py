@@ -1,0 +1,1 @@
+"""Copies the versions of buckets from another S3 store."""

@@ -1,0 +1,181 @@
+"""Compares the listings of both stores in a temporary database.
+
+Some stores do not list keys in order, and one key can have millions of versions. Sorting on disk
+handles both cases in constant memory. SQLite unlinks the file at once, so a crash leaves nothing.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import closing, contextmanager
+from itertools import groupby, islice, pairwise
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import apsw
+import msgspec
+
+from rucket.migration.objects.listing import Listed
+from rucket.model.errors import OperatingError
+from rucket.model.imports import StoredVersion
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+_LOOKAHEAD: Final = 1000
+_ORDER_BITS: Final = 16
+_ORDER_GAP: Final = 16
+"""Leaves space between versions with the same date, for a version that a listing has omitted."""
+
+_SCHEMA: Final = """
+PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -16384;
+CREATE TABLE listed (
+    key, id, position, modified_ms, is_latest, is_marker, entry, PRIMARY KEY (key, id)
+) WITHOUT ROWID;
+CREATE TABLE stored (key, id, is_imported, entry, PRIMARY KEY (key, id)) WITHOUT ROWID;
+CREATE TABLE absent (entry);
+BEGIN;
+"""
+
+# Dates can tie or run backwards, so the listing's order counts if it starts with the current
+# version. Dates decide if the store might list a key's delete markers apart from its versions.
+_OLDEST_FIRST: Final = """
+SELECT key, listed.entry, stored.entry
+FROM (
+    SELECT key, min(position) = min(position) FILTER (WHERE is_latest)
+        AND (? OR min(is_marker) = max(is_marker)) AS is_ordered
+    FROM listed GROUP BY key
+) CROSS JOIN listed USING (key) LEFT JOIN stored USING (key, id)
+ORDER BY key, is_latest, iif(is_ordered, 0, modified_ms), position DESC
+"""
+_UNLISTED: Final = """
+SELECT entry FROM stored WHERE is_imported
+AND NOT EXISTS (SELECT 1 FROM listed WHERE key = stored.key AND id = stored.id)
+"""
+_NOT_IMPORTED: Final = """
+SELECT entry, key IN (SELECT key FROM listed) FROM stored WHERE NOT is_imported
+"""
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_listed: Final = msgspec.msgpack.Decoder(Listed).decode
+_decode_stored: Final = msgspec.msgpack.Decoder(StoredVersion).decode
+
+
+class Pair(NamedTuple):
+    """A version of the source, the order that it needs, and Rucket's version with its ID."""
+
+    listed: Listed
+    order: int
+    stored: StoredVersion | None
+
+    @property
+    def is_equal(self) -> bool:
+        """Whether the import has stored the version with the listed properties and order."""
+        return _order_if_equal(self.listed, self.stored) == self.order
+
+    @property
+    def needs_copy(self) -> bool:
+        """Whether the version differs, and the import may write it."""
+        return self.stored is None or (self.stored.is_imported and not self.is_equal)
+
+
+class Inventory:
+    """The versions that one listing of each store has returned."""
+
+    def __init__(self, database: apsw.Connection) -> None:
+        self._database = database
+        self._position = 0
+        self._is_interleaved = False
+
+    def add_listed(self, page: Sequence[Listed]) -> int:
+        """Records a page of the source's listing, and returns the number of new entries."""
+        switches = sum(a.is_delete_marker != b.is_delete_marker for a, b in pairwise(page))
+        self._is_interleaved |= switches > 1
+        before = self._database.total_changes()
+        self._database.executemany(
+            "INSERT OR IGNORE INTO listed VALUES (?, ?, ?, ?, ?, ?, ?)",
+            [
+                (v.key, v.version_id, n, v.modified_ms, v.is_latest, v.is_delete_marker, _encode(v))
+                for n, v in enumerate(page, self._position)
+            ],
+        )
+        self._position += len(page)
+        return self._database.total_changes() - before
+
+    def add_stored(self, page: Sequence[StoredVersion]) -> None:
+        """Records a page of Rucket's listing."""
+        self._database.executemany(
+            "INSERT OR REPLACE INTO stored VALUES (?, ?, ?, ?)",
+            [(each.key, each.version_id, each.is_imported, _encode(each)) for each in page],
+        )
+
+    def fingerprint(self) -> bytes:
+        """Returns a digest of the source's listing."""
+        digest = hashlib.sha256()
+        for (entry,) in self._rows("SELECT entry FROM listed ORDER BY key, id"):
+            digest.update(entry)
+        return digest.digest()
+
+    def pairs(self, newest_ms: int) -> Iterator[Pair]:
+        """Yields the source's versions by key, oldest first.
+
+        Stored versions keep their order if possible. `newest_ms` limits the time in a new order,
+        because the source's clock may be ahead of Rucket's clock.
+        """
+        for _, rows in groupby(self._rows(_OLDEST_FIRST, self._is_interleaved), lambda row: row[0]):
+            versions = ((_decode_listed(a), b and _decode_stored(b)) for _, a, b in rows)
+            order = 0
+            while window := list(islice(versions, _LOOKAHEAD)):
+                ceilings = [2**63]
+                for version in reversed(window):
+                    ceilings.append(_order_if_equal(*version) or ceilings[-1] - 1)
+                for listed, stored in window:
+                    natural = min(listed.modified_ms, newest_ms) << _ORDER_BITS
+                    wanted = _order_if_equal(listed, stored) or max(natural, order + _ORDER_GAP)
+                    order = max(order + 1, min(wanted, ceilings.pop()))
+                    yield Pair(listed, order, stored)
+
+    def unlisted(self) -> Iterator[StoredVersion]:
+        """Yields the imported versions that the source has not listed."""
+        return (_decode_stored(entry) for (entry,) in self._rows(_UNLISTED))
+
+    def not_imported(self) -> Iterator[tuple[StoredVersion, bool]]:
+        """Yields each version from another writer, and whether the source also has its key."""
+        return ((_decode_stored(a), bool(b)) for a, b in self._rows(_NOT_IMPORTED))
+
+    def add_absent(self, version: StoredVersion) -> None:
+        """Records that the source has confirmed the absence of a version."""
+        self._database.execute("INSERT INTO absent VALUES (?)", (_encode(version),))
+
+    def absent(self) -> Iterator[StoredVersion]:
+        """Yields the versions that were passed to `add_absent`."""
+        return (_decode_stored(entry) for (entry,) in self._rows("SELECT entry FROM absent"))
+
+    def _rows(self, query: str, *parameters: bool) -> Iterator[Any]:
+        return self._database.execute(query, parameters)
+
+
+@contextmanager
+def open_inventory() -> Iterator[Inventory]:
+    """Provides an empty inventory, which uses a file only after it has outgrown its cache."""
+    try:
+        with closing(apsw.Connection("")) as database:
+            database.execute(_SCHEMA).fetchall()
+            yield Inventory(database)
+    except (apsw.FullError, apsw.IOError, apsw.CantOpenError) as error:
+        raise OperatingError(
+            f"cannot store the listings in a temporary file: {error}. Set TMPDIR to a writable "
+            "directory with 1 GB of free space per million versions"
+        ) from error
+
+
+def _order_if_equal(listed: Listed, stored: StoredVersion | None) -> int | None:
+    if (
+        stored is not None
+        and stored.is_imported
+        and stored.modified_ms == listed.modified_ms
+        and stored.is_delete_marker == listed.is_delete_marker
+        and stored.size_bytes == listed.size_bytes
+        and listed.etag in (stored.etag, "")
+    ):
+        return stored.order
+    return None

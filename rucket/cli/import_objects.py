@@ -32,7 +32,7 @@ from rucket.config.endpoints import read_server_url
 from rucket.jobs.throttle import Throttle
 from rucket.migration.objects.connection import OUTAGE_S_MAX, RejectedError, S3Connection
 from rucket.migration.objects.passes import ObjectImport
-from rucket.migration.objects.report import CONCURRENCY, BucketReport, Options
+from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
 from rucket.migration.objects.source import list_buckets
 from rucket.migration.objects.target import TargetBucket
 from rucket.model.errors import ConfigurationError, OperatingError
@@ -111,6 +111,10 @@ def import_objects(
         str | None,
         typer.Option(metavar="SIZE", help="Object data to read per second, such as 50MiB."),
     ] = None,
+    page_size: Annotated[
+        int,
+        typer.Option(metavar="N", min=1, max=PAGE_SIZE, help="Entries per page of a listing."),
+    ] = PAGE_SIZE,
     retry_seconds: Annotated[
         int, typer.Option(metavar="N", min=0, help="How long to retry while a store is down.")
     ] = OUTAGE_S_MAX,
@@ -163,6 +167,7 @@ def import_objects(
         skips_locks=skip_locks,
         has_opaque_etags=opaque_etags,
         concurrency=concurrency,
+        page_size=page_size,
         throttle=None if bandwidth_limit is None else _throttle(bandwidth_limit),
     )
     credentials, clock = _source_credentials(source_region), SystemClock()

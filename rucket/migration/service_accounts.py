@@ -82,6 +82,11 @@ def import_service_account(
     if policy is not None:
         item.notes += lost_permissions([policy])
     is_disabled = account.status not in ("on", "enabled")
+    if is_disabled and policy is None:
+        item.notes.append(
+            "This disabled key has no policy of its own. Some MinIO releases drop the policy when "
+            "a key is disabled. If you enable the key, it has all the permissions of its user."
+        )
     found = destination.find(f"{_PATH}/{item.name}")
     is_expiry_known = bool(account.expiration)
     if found is None:

@@ -69,7 +69,7 @@ admin group add m former carol
 admin policy attach m readwrite --group former
 admin group disable m former
 admin user svcacct add m alice --access-key reader --secret-key {_SECRET} --policy read.json
-admin user svcacct add m alice --access-key paused --secret-key {_SECRET}
+admin user svcacct add m alice --access-key paused --secret-key {_SECRET} --policy read.json
 admin user svcacct disable m paused
 admin user svcacct add m minio-root --access-key of-root --secret-key {_SECRET} --policy read.json
 mb m/photos
@@ -239,6 +239,7 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
             block for _, language, block in BLOCK.findall(_GUIDE) if language == "text"
         ]
         assert set(excerpt.splitlines()) <= set(preview.splitlines()), preview
+        assert "This disabled key has no policy of its own." in preview
         assert new.list_buckets()["Buckets"] == []
         assert "ExpiredObjectAllVersions was left out" in run(real_run)
         application = _Application(_client(*minio))

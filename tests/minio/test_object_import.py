@@ -90,8 +90,8 @@ def test_a_store_moves_into_a_server_and_a_cluster(tmp_path, store, server, clus
         source = Minio(endpoint.url, endpoint.access_key, endpoint.secret_key)
         old = _client(source, endpoint.region)
         fill(old, bucket, is_versioned=is_versioned)
-        for target in (server, cluster):
-            report = _import(source, target, bucket)
+        for target, page_size in ((server, "1000"), (cluster, "3")):
+            report = _import(source, target, bucket, "--page-size", page_size)
             assert report["verified_by_digest"] == report["versions"], report
         old.put_object(Bucket=bucket, Key="a b", Body=b"changed")
         if is_versioned:

@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 CONCURRENCY: Final = 16
+PAGE_SIZE: Final = 1000
 PROBLEMS_KEPT: Final = 1000
 
 
@@ -32,6 +33,7 @@ class Options:
     skips_locks: bool = False
     has_opaque_etags: bool = False
     concurrency: int = CONCURRENCY
+    page_size: int = PAGE_SIZE
     throttle: Callable[[int], float] | None = None
 
 

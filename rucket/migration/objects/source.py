@@ -147,7 +147,7 @@ class SourceBucket:
 
     async def _page(self, marker: Mapping[str, str]) -> Page:
         kind = {"versions": ""} if self.lists_versions else {"list-type": "2"}
-        query = {**kind, "encoding-type": "url", **marker}
+        query = {**kind, "encoding-type": "url", "max-keys": str(self._options.page_size), **marker}
         return parse_page(await self.connection.document(self.name, query))
 
     def _locate(self, version: Listed | StoredVersion, **query: str) -> tuple[str, dict[str, str]]:
@@ -278,12 +278,44 @@ class SourceBucket:
                 return False
             if error.status != HTTPStatus.NOT_FOUND or error.code not in _ABSENT_CODES:
                 raise
+            if version.is_delete_marker and error.code == "NoSuchKey":
+                return await self._is_marker_absent(version)
             return True
         response.close()
         modified_ms = parse_http_date(response.headers.get("last-modified", "")) or 0
         if version.version_id == NULL_VERSION and modified_ms > version.modified_ms:
             raise ChangedError("the source has a newer object, which it has not listed")
         return False
+
+    async def _is_marker_absent(self, version: StoredVersion) -> bool:
+        """Checks the key's own listing, because SeaweedFS reports NoSuchKey for every marker.
+
+        If that listing makes the key readable, the source must really serve the key.
+        """
+        progress, current = ListingProgress(), None
+        marker: dict[str, str] | None = {}
+        try:
+            while marker is not None:
+                entries, marker = await self._page({"prefix": version.key, **marker})
+                own = [each for each in entries if each.key == version.key]
+                if any(each.version_id == version.version_id for each in own):
+                    return False
+                current = next((each for each in own if each.is_latest), current)
+                current = current or next(iter(own), None)
+                if marker is None or (entries and not own):
+                    break
+                progress.advance(marker, has_new_entries=bool(own))
+        except IncompleteListingError as error:
+            raise TransientError(f"the key's listing is incomplete: {error}") from error
+        if current is None or current.is_delete_marker:
+            return True
+        try:
+            await self.connection.call("HEAD", f"{self.name}/{version.key}", {})
+        except RejectedError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return False
+        return True
 
 
 def _read_error(error: RejectedError) -> Exception:

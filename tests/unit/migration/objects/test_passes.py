@@ -222,3 +222,24 @@ async def test_a_pass_stops_if_the_source_stays_down(stores):
 
     assert "keep failing" in report.error
     assert report.failed < 5
+
+
+@pytest.mark.parametrize("is_always_omitted", [False, True])
+async def test_no_such_key_does_not_prove_that_a_delete_marker_is_gone(stores, is_always_omitted):
+    source = stores.source
+    version, marker = source.put("a"), source.put("a", None)
+    await stores.run()
+
+    def alter(key, query, sent):
+        if key and not query and marker not in source.versions:
+            return 200, {}, version.body
+        if key:
+            return error(404, "NoSuchKey")
+        if is_always_omitted or "prefix" not in query:
+            return *sent[:2], sent[2].replace(b"DeleteMarker", b"Other")
+        return None
+
+    source.alter = alter
+    assert "still exists" in (await stores.run()).error
+    source.versions.remove(marker)
+    assert (await stores.run()).removed == 1

@@ -141,6 +141,13 @@ def import_objects(
             help="Remove imported versions even if the source bucket has become empty.",
         ),
     ] = False,
+    change_used_buckets: Annotated[
+        bool,
+        typer.Option(
+            "--change-used-buckets",
+            help="Also import into buckets that contain objects, which blocks their writers.",
+        ),
+    ] = False,
     accept_missing: Annotated[
         bool,
         typer.Option(
@@ -163,6 +170,7 @@ def import_objects(
         rechecks=finish if recheck is None else recheck,
         accepts_missing=accept_missing,
         allows_empty_source=allow_empty_source,
+        changes_used_buckets=change_used_buckets,
         skips_tags=skip_tags,
         skips_locks=skip_locks,
         has_opaque_etags=opaque_etags,

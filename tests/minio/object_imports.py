@@ -82,7 +82,9 @@ def history(s3, bucket, *, is_versioned=True):
 def _properties(s3, name):
     response = s3.get_object(**name, ChecksumMode="ENABLED")
     row = {field: response[field] for field in _FIELDS if field in response}
-    row["data"] = hash(response["Body"].read())
+    # Garage omits the part count from a composite checksum, so boto3 would reject the data.
+    row["data"] = hash(response["Body"]._raw_stream.read())
+    row["ChecksumSHA256"] = row.get("ChecksumSHA256", "").partition("-")[0]
     row["Metadata"] = {key.lower(): value for key, value in row["Metadata"].items()}
     row["is_held"] = response.get("ObjectLockLegalHoldStatus") == "ON"
     if response.get("TagCount"):

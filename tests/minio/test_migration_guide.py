@@ -242,12 +242,16 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         assert "This disabled key has no policy of its own." in preview
         assert new.list_buckets()["Buckets"] == []
         assert "ExpiredObjectAllVersions was left out" in run(real_run)
+        purged = old.put_object(Bucket="photos", Key="purged")
         application = _Application(_client(*minio))
         with application.running():
             application.await_versions(200)
             run(copy)
             old.put_object(Bucket="photos", Key="changed", Body=b"changed later")
             old.delete_object(Bucket="photos", Key="deleted")
+            old.delete_object(Bucket="photos", Key="purged", VersionId=purged["VersionId"])
+            tags = {"TagSet": [{"Key": "a", "Value": "b"}]}
+            old.put_object_tagging(Bucket="photos", Key="private", Tagging=tags)
             application.await_versions(50)
         stopped_s = time.perf_counter()
         report = run(f"{copy.splitlines()[0]}\n{final_copy}")

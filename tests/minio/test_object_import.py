@@ -107,6 +107,8 @@ def test_a_store_moves_into_a_server_and_a_cluster(tmp_path, store, server, clus
             changes = [report[name] for name in ("copied", "removed", "updated")]
             assert changes == ([1, 2, 1] if is_versioned else [1, 1, 0])
             copy, original = (history(s3, bucket, is_versioned=is_versioned) for s3 in (new, old))
+            if store == "seaweedfs" and any("keep a date" in each for each in report["warnings"]):
+                del copy["locked", "Versions"][0]["date"], original["locked", "Versions"][0]["date"]
             assert copy == original
             assert code_of(new.put_object, Bucket=bucket, Key="new") == "ok"
 

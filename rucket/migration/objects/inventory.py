@@ -168,11 +168,16 @@ def open_inventory() -> Iterator[Inventory]:
         ) from error
 
 
+def _keeps_date(stored: StoredVersion) -> bool:
+    """SeaweedFS changes the date with the lock, but compliance mode forbids replacing the copy."""
+    return stored.retention is not None and stored.retention.mode == "COMPLIANCE"
+
+
 def _order_if_equal(listed: Listed, stored: StoredVersion | None) -> int | None:
     if (
         stored is not None
         and stored.is_imported
-        and stored.modified_ms == listed.modified_ms
+        and (stored.modified_ms == listed.modified_ms or _keeps_date(stored))
         and stored.is_delete_marker == listed.is_delete_marker
         and stored.size_bytes == listed.size_bytes
         and listed.etag in (stored.etag, "")

@@ -111,6 +111,12 @@ class _BucketPass:
                 f"the bucket is being imported from {target.state.source}. Use that source, or "
                 f"run `rucket import abandon {target.name}`"
             )
+        is_open = self._exists and target.state.phase != "running"
+        if is_open and not self._options.changes_used_buckets and await target.has_versions():
+            raise OperatingError(
+                "Rucket's bucket already contains objects, and an import would block its writers. "
+                "Import into an empty bucket, or pass --change-used-buckets"
+            )
         await source.inspect()
         needs_locks = bool(source.has_locks) and not self._options.skips_locks
         if (
@@ -181,6 +187,8 @@ class _BucketPass:
             report.size_bytes += pair.listed.size_bytes
             if pair.is_equal:
                 report.unchanged += 1
+                if pair.stored is not None and pair.stored.modified_ms != pair.listed.modified_ms:
+                    report.warn("Locked copies keep a date that the source has changed since", 1)
                 recheck_count += not pair.listed.is_delete_marker
             elif pair.needs_copy:
                 copy_count += 1

@@ -29,6 +29,7 @@ class Options:
     rechecks: bool = False
     accepts_missing: bool = False
     allows_empty_source: bool = False
+    changes_used_buckets: bool = False
     skips_tags: bool = False
     skips_locks: bool = False
     has_opaque_etags: bool = False

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _STATE: Final = {"x-rucket-import": ""}
+_VERSIONS: Final = {"x-rucket-import-versions": ""}
 _MINIO_COMPATIBILITY: Final = b'{"strip_leading_slashes": true, "expire_uploads": true}'
 
 
@@ -95,9 +96,14 @@ class TargetBucket:
         headers = _content_md5(hashlib.md5(body.encode(), usedforsecurity=False).digest())
         await self.connection.call("PUT", self.name, {"versioning": ""}, headers, body.encode())
 
+    async def has_versions(self) -> bool:
+        """Returns whether the bucket contains any version or delete marker."""
+        response = await self.connection.call("GET", self.name, _VERSIONS)
+        return bool(self._decode(response, StoredVersions).versions)
+
     async def list_into(self, record: Callable[[list[StoredVersion]], None]) -> None:
         """Passes each page of the bucket's versions to `record`."""
-        query = {"x-rucket-import-versions": ""}
+        query = dict(_VERSIONS)
         while True:
             page = self._decode(await self.connection.call("GET", self.name, query), StoredVersions)
             record(page.versions)

@@ -123,7 +123,9 @@ async def test_an_emptied_source_needs_consent_and_other_writers_keep_their_obje
     await stores.request("PUT", "")
     await stores.request("PUT", "/own", b"own")
     stores.source.put("a")
-    await stores.run()
+    assert "--change-used-buckets" in (await stores.run()).error
+    assert (await stores.request("PUT", "/own", b"own")).status == 200
+    await stores.run(changes_used_buckets=True)
     stores.source.versions.clear()
 
     assert "--allow-empty-source" in (await stores.run()).error

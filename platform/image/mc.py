@@ -1,9 +1,5 @@
 #!/usr/bin/env -S python3 -I -S
-"""A minimal `mc` for the image, with only the commands needed by container health checks.
-
-These are `mc ready ALIAS`, and `mc alias set` to define the alias. Only the URL of an alias is
-stored, because the health routes need no credentials.
-"""
+"""A minimal `mc` for the image, with the commands of health checks and init containers."""
 
 from __future__ import annotations
 
@@ -11,15 +7,19 @@ import argparse
 import http.client
 import json
 import os
-import ssl
+import re
 import sys
 import time
 from contextlib import closing
 from pathlib import Path
-from urllib.parse import quote, urlsplit
 
-_ENDPOINT_FILE = Path(os.environ.get("RUCKET_ENDPOINT_FILE") or "/dev/shm/rucket-endpoint")
-_DEFAULT_URL = "http://localhost:9000"
+# The other modules are beside this file in a checkout, and have their own directory in the image.
+sys.path += [str(Path(__file__).parent), "/opt/rucket/app"]
+
+from mc_buckets import create_bucket, set_anonymous
+from mc_client import Alias, Client, McError, connect, open_remote, require_alias, save_alias
+from mc_copy import copy
+
 _WAIT_S_MAX = 20.0
 """How long `mc ready` waits for the server.
 
@@ -28,39 +28,17 @@ The real `mc ready` waits forever. This limit keeps timed-out health checks from
 
 _POLL_INTERVAL_S = 0.5
 _UNSUPPORTED = (
-    "this image has a minimal mc for health checks, which supports only `mc ready` and "
-    "`mc alias set`. Run other commands from an image that contains the real mc"
+    "this image has a minimal mc, which supports only `ready ALIAS`, `alias set ALIAS URL KEY "
+    "SECRET`, `mb ALIAS/BUCKET`, `anonymous set LEVEL ALIAS/BUCKET` and `cp SOURCE TARGET`. Run "
+    "other commands from an image that contains the real mc"
 )
-
-
-def _alias_file(alias: str) -> Path:
-    return _ENDPOINT_FILE.with_name(f"mc-alias-{quote(alias, safe='')}")
-
-
-def _url_of(alias: str) -> str:
-    if url := os.environ.get(f"MC_HOST_{alias}"):
-        return f"{url.partition('://')[0]}://{url.partition('://')[2].rpartition('@')[2]}"
-    for file in (_alias_file(alias), *([_ENDPOINT_FILE] if alias == "local" else [])):
-        if file.exists():
-            return file.read_text(encoding="utf-8")
-    if alias == "local":
-        return _DEFAULT_URL
-    raise SystemExit(
-        f"mc: the alias {alias} is unknown. Use the alias 'local', or run `mc alias set` first"
-    )
 
 
 def _problem(url: str, path: str) -> str:
     """Returns why the server is not ready, or an empty string."""
-    parts = urlsplit(url)
     try:
-        connection = http.client.HTTPConnection(parts.netloc, timeout=_WAIT_S_MAX)
-        if parts.scheme == "https":
-            # The request carries no credentials, so the certificate is not verified.
-            context = ssl._create_unverified_context()  # noqa: SLF001
-            connection = http.client.HTTPSConnection(
-                parts.netloc, timeout=_WAIT_S_MAX, context=context
-            )
+        # The request carries no credentials, so the certificate is not verified.
+        connection = connect(url, _WAIT_S_MAX, is_insecure=True)
         with closing(connection):
             connection.request("GET", path)
             status = connection.getresponse().status
@@ -73,7 +51,7 @@ def _ready(alias: str, options: argparse.Namespace) -> int:
     path = "/minio/health/cluster/read" if options.cluster_read else "/minio/health/cluster"
     path += "?maintenance=true" if options.maintenance else ""
     deadline_s = time.monotonic() + _WAIT_S_MAX
-    while (problem := _problem(_url_of(alias), path)) and time.monotonic() < deadline_s:
+    while (problem := _problem(require_alias(alias).url, path)) and time.monotonic() < deadline_s:
         time.sleep(_POLL_INTERVAL_S)
     text = f"The cluster '{alias}' {problem or 'is ready'}"
     if options.json:
@@ -82,23 +60,85 @@ def _ready(alias: str, options: argparse.Namespace) -> int:
     return 1 if problem else 0
 
 
+def _set_alias(name: str, alias: Alias, options: argparse.Namespace) -> None:
+    """Fails while the server is down, because scripts repeat this command to wait for it."""
+    if not re.fullmatch(r"https?://[^/@\s]+", alias.url):
+        raise McError("the URL must have the form http://HOST:PORT or https://HOST:PORT")
+    try:
+        if alias.access_key and not options.api:
+            Client(alias, is_insecure=options.insecure).probe()
+    except McError as error:
+        if error.code != "Untrusted":  # `mc ready` needs no trusted certificate.
+            raise
+    save_alias(name, alias)
+    _report(options, f"Added `{name}` successfully.", alias=name)
+
+
+def _create_buckets(targets: list[str], options: argparse.Namespace) -> int:
+    """Tries every target, so that an existing bucket does not prevent the others."""
+    code = 0
+    for target in targets:
+        try:
+            create_bucket(open_remote(target, is_insecure=options.insecure), options)
+            _report(options, f"Bucket created successfully `{target}`.", bucket=target)
+        except McError as error:
+            sys.stderr.write(f"mc: {error}\n")
+            code = 1
+    return code
+
+
+def _report(options: argparse.Namespace, text: str, **fields: str) -> None:
+    sys.stdout.write(f"{json.dumps({'status': 'success', **fields}) if options.json else text}\n")
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="mc", description=_UNSUPPORTED, allow_abbrev=False)
+    for names in (
+        *("--cluster-read", "--maintenance", "--json", "--insecure", "--recursive -r"),
+        *("--ignore-existing -p", "--with-lock -l", "--with-versioning"),
+    ):
+        parser.add_argument(*names.split(), action="store_true")
+    for names in ("--api", "--region", "--attr", "--tags", "--storage-class --sc"):
+        parser.add_argument(*names.split())
+    for names in ("--quiet -q", "--no-color", "--debug", "--disable-pager", "--disable-multipart"):
+        parser.add_argument(*names.split(), action="store_true", help="has no effect")
+    for names in ("--config-dir -C", "--path"):
+        parser.add_argument(*names.split(), help="has no effect")
+    parser.set_defaults(insecure=os.environ.get("MC_INSECURE", "").lower() in ("1", "true"))
+    return parser
+
+
+def _run(arguments: list[str]) -> int:
+    end = arguments.index("--") if "--" in arguments else len(arguments)
+    options, rest = _parser().parse_known_args(arguments[:end])
+    unknown = [word.partition("=")[0] for word in rest if word.startswith("-")]
+    match [word for word in rest if not word.startswith("-")] + arguments[end + 1 :]:
+        case ["ready", name]:
+            return _ready(name.rstrip("/"), options)
+        case ["alias", "set", name, url, *keys] | ["config", "host", "add", name, url, *keys]:
+            _set_alias(name.rstrip("/"), Alias(url.rstrip("/"), *keys[:2]), options)
+        case ["mb" | "anonymous" | "policy" | "cp", *_] if unknown:
+            raise McError(f"this image's mc does not support {unknown[0]}. Use the real mc")
+        case ["mb", *targets] if targets:
+            return _create_buckets(targets, options)
+        case ["anonymous" | "policy", "set", level, target]:
+            set_anonymous(open_remote(target, is_insecure=options.insecure), level)
+            text = f"Access permission for `{target}` is set to `{level}`"
+            _report(options, text, bucket=target, permission=level)
+        case ["cp", *sources, target] if sources:
+            for path in copy(sources, target, options):
+                _report(options, f"Copied to `{path}`.", target=path)
+        case _:
+            raise McError(_UNSUPPORTED)
+    return 0
+
+
 def main(arguments: list[str]) -> int:
     """Runs a command and returns the exit code."""
-    parser = argparse.ArgumentParser(prog="mc", description=_UNSUPPORTED, allow_abbrev=False)
-    for flag in ("--cluster-read", "--maintenance", "--json"):
-        parser.add_argument(flag, action="store_true")
-    parser.add_argument("-C", "--config-dir", help="has no effect")
-    # Other options, such as --insecure and --quiet, have no effect here.
-    options, rest = parser.parse_known_args(arguments)
-    match [word for word in rest if not word.startswith("-")]:
-        case ["ready", alias]:
-            return _ready(alias.rstrip("/"), options)
-        case ["alias", "set", alias, url, *_] | ["config", "host", "add", alias, url, *_]:
-            _alias_file(alias).write_text(url, encoding="utf-8")
-            sys.stdout.write(f"Added `{alias}` successfully.\n")
-            return 0
-        case _:
-            raise SystemExit(f"mc: {_UNSUPPORTED}")
+    try:
+        return _run(arguments)
+    except (McError, OSError, ValueError, http.client.HTTPException) as error:
+        raise SystemExit(f"mc: {error}") from None
 
 
 if __name__ == "__main__":

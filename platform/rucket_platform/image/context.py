@@ -4,7 +4,7 @@
     ├── Dockerfile, rucket, rucket.toml     from platform/image
     ├── minio, mc.py, curl.py               from platform/image, for MinIO's Compose files
     ├── site/     the dependencies of platform/locks/server.txt, as wheels for the image's Python
-    ├── app/      rucket/ · rucket-<version>.dist-info/ · healthcheck.py
+    ├── app/      rucket/ · rucket-<version>.dist-info/ · healthcheck.py · the modules of mc.py
     └── data/     empty, the initial content of a new volume
 
 All bytecode is compiled here, because the image runs read-only and cannot cache bytecode.
@@ -37,6 +37,7 @@ ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Maps the engine's architecture names to the names in wheel tags."""
 
 _PROGRAMS = ("rucket", "minio", "mc.py", "curl.py")
+_MODULES = ("healthcheck.py", "mc_buckets.py", "mc_client.py", "mc_copy.py")
 _IMAGE_FILES = ("Dockerfile", "rucket.toml", *_PROGRAMS)
 _DIGEST_FILE = "site.sha256"
 _INSTALL_PATH = "/opt/rucket"
@@ -98,5 +99,6 @@ def _install_dependencies(plan: ContextPlan, report: Callable[[str], None]) -> N
 def _install_rucket(plan: ContextPlan, source: Path) -> None:
     app = plan.directory / "app"
     install_rucket(app)
-    shutil.copy(source / "healthcheck.py", app)
+    for name in _MODULES:
+        shutil.copy(source / name, app)
     compile_folder(app, plan.python_version, _INSTALL_PATH)

@@ -63,8 +63,9 @@ def test_mc_ready_follows_the_server(
     assert mc(["ready", "local"]) == 0
     assert mc(["alias", "set", "mine", url, "minio", "hidden-secret"]) == 0
     assert mc(["--insecure", "ready", "mine"]) == 0
-    assert not any("hidden" in file.read_text() for file in tmp_path.iterdir())
+    (stored,) = (file for file in tmp_path.iterdir() if "hidden" in file.read_text())
+    assert stored.stat().st_mode & 0o777 == 0o600
     mc.__globals__["_WAIT_S_MAX"] = 0.01
     assert mc(["ready", "local", "--cluster-read"]) == 1
     with pytest.raises(SystemExit, match="real mc"):
-        mc(["mb", "local/photos"])
+        mc(["mirror", "photos", "local/photos"])

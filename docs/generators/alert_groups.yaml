@@ -37,6 +37,8 @@ rucket-devices:
   RucketDeviceFailed:
     summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
     description: A failed device is read-only. Objects on a lost device are available only if other nodes store them.
+  RucketDevicesUnprotected:
+    summary: Node {{ $labels.node }} in region {{ $labels.region }} does not survive a disk failure
   RucketDeviceHanging:
     summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
     description: I/O requests to the device are not completing, so its data cannot be read. Check dmesg for the cause.

@@ -234,6 +234,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Quota.*"})
         eval_time: 50m
         exp_samples: []
+  - name: "Devices are unprotected until the operator acknowledges the risk"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_storage_unprotected_devices{region="eu", node="a"}', values: "4x10 0x10"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Unprotected"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RucketDevicesUnprotected"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Unprotected"})
+        eval_time: 15m
+        exp_samples: []
   - name: "A role trusts any repository until its policy is corrected"
     interval: 1m
     input_series:

@@ -162,6 +162,8 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
         sources.append(("MINIO_ROOT_USER", {"auth": _PLACEHOLDER_CREDENTIALS}))
     settings = _with_credentials(_load(sources), credentials, warnings)
     settings = _with_buckets(settings, variables, warnings)
+    if len(directories) > 1:
+        settings = _with_redundancy_warning(settings)
     if ignored := sorted(
         name for name in {*variables.values, *environment} - variables.used if _is_minio(name)
     ):
@@ -294,6 +296,14 @@ def _storage(directories: Sequence[Path], warnings: list[str]) -> Values:
     )
     devices = [{"path": path} for path in (first / "blobs", *directories[1:])]
     return {"storage": {"data_dir": first, "devices": devices}}
+
+
+def _with_redundancy_warning(settings: Settings) -> Settings:
+    """Changes only the default, so that the settings file can acknowledge the problem too."""
+    if "warn_without_redundancy" in settings.storage.model_fields_set:
+        return settings
+    storage = settings.storage.model_copy(update={"warn_without_redundancy": True})
+    return settings.model_copy(update={"storage": storage})
 
 
 def _check_directories(settings: Settings) -> None:

@@ -227,6 +227,9 @@ class StorageSettings(Section):
             ``manual``, you can roll back until you run ``rucket cluster finish-upgrade``.
         inline_size_bytes_max: maximum size of new objects that are stored with the metadata, and
             therefore on every node. Default: 8 KiB, or 1 KiB in a cluster of more than five nodes.
+        warn_without_redundancy: report a problem for as long as a single server spreads objects
+            over several devices, none of which may fail. ``rucket server`` turns this on if you
+            pass several directories. Set it to false to acknowledge the problem.
     """
 
     data_dir: Annotated[Path, AfterValidator(_absolute)] = Field(
@@ -235,6 +238,7 @@ class StorageSettings(Section):
     devices: tuple[DeviceSettings, ...] = Field(default=(), max_length=DEVICES_MAX)
     finish_upgrades: Literal["auto", "manual"] = "auto"
     inline_size_bytes_max: int | None = Field(default=None, ge=0, le=8 * 1024)
+    warn_without_redundancy: bool = False
     sync: SyncSettings = Field(default_factory=SyncSettings)
     wal: WalSettings = Field(default_factory=WalSettings)
     packed: PackedSettings = Field(default_factory=PackedSettings)

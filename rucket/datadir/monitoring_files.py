@@ -61,6 +61,8 @@ class MonitoringFiles:
                 report = self._report.read()
                 if report.work.missing_blobs or report.progress.remaining_bytes:
                     status = msgspec.structs.replace(status, repair=report.known_progress)
+                elif report.awaits_first_count:
+                    status = msgspec.structs.replace(status, awaits_first_count=True)
                 return msgspec.json.encode(status)
             case ["latencies"]:
                 return msgspec.json.encode(process_metrics().latencies())

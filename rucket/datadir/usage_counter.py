@@ -41,9 +41,15 @@ class UsageCounter:
                     totals.object_count + bucket.object_count,
                     totals.size_bytes + bucket.size_bytes,
                     totals.upload_count + bucket.upload_count,
+                    noncurrent_size_bytes=totals.noncurrent_size_bytes
+                    + bucket.noncurrent_size_bytes,
                 )
             if len(rows) < _ROWS_PER_SCAN:
                 return StoredCounts(
-                    bucket_count, totals.object_count, totals.size_bytes, totals.upload_count
+                    bucket_count,
+                    totals.object_count,
+                    totals.size_bytes,
+                    totals.upload_count,
+                    totals.noncurrent_size_bytes,
                 )
             start = rows[-1][0] + b"\0"

@@ -218,6 +218,7 @@ class StoredCounts:
     object_count: int
     object_size_bytes: int
     upload_count: int
+    noncurrent_size_bytes: int = 0
 
 
 class StoredMetrics(Collector):
@@ -241,6 +242,11 @@ class StoredMetrics(Collector):
             "rucket_storage_bytes_total",
             "Total size of stored objects, in bytes.",
             counts.object_size_bytes,
+        )
+        yield GaugeMetricFamily(
+            "rucket_storage_noncurrent_bytes",
+            "Total size of noncurrent versions, which rucket_storage_bytes_total excludes.",
+            counts.noncurrent_size_bytes,
         )
         yield GaugeMetricFamily(
             "rucket_multipart_uploads_active",

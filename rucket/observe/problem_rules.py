@@ -115,6 +115,15 @@ RULES: Final = (
         "available only if other nodes store them.",
     ),
     Rule(
+        "RucketDevicesUnprotected",
+        _WARNING,
+        0,
+        above("rucket_storage_unprotected_devices", 1),
+        "Node {here} does not survive a disk failure",
+        "Objects are spread over {count} directories without parity, unlike on MinIO. If one disk "
+        "fails, its objects are lost. The first directory also holds all metadata.",
+    ),
+    Rule(
         "RucketDeviceHanging",
         _CRITICAL,
         _MINUTE,

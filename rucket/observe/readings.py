@@ -52,10 +52,11 @@ class Readings:
     def usage(self) -> Usage:
         """Returns the disk usage and the totals for stored objects."""
         used_bytes = self.total("rucket_storage_device_used_bytes")
+        noncurrent_bytes = self.total("rucket_storage_noncurrent_bytes")
         return Usage(
             used_bytes,
             used_bytes + self.total("rucket_storage_device_free_bytes"),
-            max(0, self.total("rucket_storage_bytes_total")),
+            max(0, self.total("rucket_storage_bytes_total") + noncurrent_bytes),
             max(0, self.total("rucket_objects_total")),
         )
 

@@ -34,7 +34,7 @@ class RepairMetrics:
         report_absent: Callable[[dict[str, int]], None] = lambda _: None,
     ) -> None:
         self._notify = on_report
-        self._report = NodeReport()
+        self._report = NodeReport(awaits_first_count=True)
         self._report_lock = threading.Lock()
         on_report(self._report)  # The report of the previous maintenance process is out of date.
         self._report_absent = report_absent
@@ -112,7 +112,10 @@ class RepairMetrics:
                 missing_blobs=blob_count + self._reencode_count,
                 missing_bytes=size_bytes,
             )
-            self._publish(work=work, counted_placement=counted_placement)
+            is_waiting = self._report.awaits_first_count and counted_placement is None
+            self._publish(
+                work=work, counted_placement=counted_placement, awaits_first_count=is_waiting
+            )
 
     def progressed(self, progress: RepairProgress) -> None:
         """Records the remaining bytes and the rate of this node's repair."""

@@ -105,6 +105,12 @@ RUNBOOKS: Final = {
         "If the disk is unreadable, run `rucket admin device forget --help` to see how to "
         "declare its data permanently lost.",
     ),
+    "RucketDevicesUnprotected": _runbook(
+        "devices.md#one-node-per-disk",
+        "To survive a disk failure, run one node per disk, or put the directories on RAID.",
+        "If the disks are already redundant or you accept the risk, set "
+        "`RUCKET__STORAGE__WARN_WITHOUT_REDUNDANCY=false` and restart the server.",
+    ),
     "RucketDeviceHanging": _runbook(
         "devices.md#when-a-device-fails",
         "Check `dmesg` on the node for I/O errors and timeouts.",

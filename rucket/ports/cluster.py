@@ -134,6 +134,7 @@ class NodeReport(msgspec.Struct, frozen=True):
             bound.
         down: the peers that this node cannot reach.
         has_storage: whether at least one of the node's devices accepts blobs.
+        awaits_first_count: whether the node has not completed a count since it started.
     """
 
     work: NodeWork = NodeWork(unseen_records=1)
@@ -141,6 +142,7 @@ class NodeReport(msgspec.Struct, frozen=True):
     down: tuple[str, ...] = ()
     has_storage: bool = True
     progress: RepairProgress = RepairProgress()
+    awaits_first_count: bool = False
 
     @property
     def known_progress(self) -> RepairProgress:

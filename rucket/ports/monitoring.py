@@ -166,6 +166,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         sampled_ms: when the status was measured, or 0 if the node has not measured it yet.
         age_ms: the age of the status by the node's own clock, or None if it has not been measured.
         target_lag_s: the bucket replication lag of each target.
+        awaits_first_count: whether the node has yet to find out if it lacks any blobs.
     """
 
     version: str = ""
@@ -181,6 +182,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     missing_blobs: int = 0
     repair: RepairProgress | None = None
     target_lag_s: dict[str, float] = {}
+    awaits_first_count: bool = False
 
 
 class Monitoring(Protocol):

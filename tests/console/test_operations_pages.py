@@ -167,7 +167,8 @@ def test_every_job_is_described():
     ],
 )
 def test_the_overview_is_not_healthy_during_a_rebuild(repair, missing_count, heading):
-    state = State.HEALTHY
+    is_rebuilding = bool(repair or missing_count)
+    state = State.DEGRADED if is_rebuilding else State.HEALTHY
     node = NodeOverview(
         "a",
         state,
@@ -181,6 +182,7 @@ def test_the_overview_is_not_healthy_during_a_rebuild(repair, missing_count, hea
         maintenance_until_ms=None,
         behind_entries=0,
         repair=repair,
+        is_rebuilding=is_rebuilding,
     )
     fields = "r", state, "a", True, True, (node,), 0, 0, 0, missing_count, (), {}, ()
     overview = json.loads(msgspec.json.encode(Overview(*fields)))

@@ -149,7 +149,7 @@ class Monitor:
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),
             object_count=readings.total("rucket_objects_total"),
-            stored_bytes=readings.total("rucket_storage_bytes_total"),
+            stored_bytes=readings.usage().stored_bytes,
             missing_blobs=readings.total("rucket_repair_missing_blobs"),
             target_lag_s={
                 each.labels["target"]: each.value

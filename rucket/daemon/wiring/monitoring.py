@@ -13,6 +13,7 @@ from rucket.datadir.usage_counter import UsageCounter
 from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import StoredMetrics
 from rucket.observe.quota_metrics import QuotaMetrics
+from rucket.observe.redundancy_metrics import RedundancyMetrics
 from rucket.observe.role_metrics import RoleMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -33,8 +34,10 @@ _SECONDS_PER_DAY: Final = 24 * 60 * 60
 def build_metric_sources(settings: Settings) -> list[Collector]:
     """Builds the metric sources for use by a single thread. Device metrics are not included."""
     data_dir = settings.storage.data_dir
+    should_warn = settings.storage.warn_without_redundancy and not settings.cluster.is_enabled
     return [
         process_metrics(),
+        RedundancyMetrics(len(settings.storage.devices) if should_warn else 0),
         RoleMetrics(OpenRoleReader(str(data_dir))),
         StoredMetrics(UsageCounter(str(data_dir))),
         QuotaMetrics(QuotaReader(str(data_dir))),

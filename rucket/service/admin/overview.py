@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from rucket.service.geo.status import OtherRegionView
 
 _VIEW_WAIT_S_MAX: Final = 3.0
+_COUNTING: Final = "The node has started, and is checking whether it has all of its data."
+_REBUILDING: Final = "The node is rebuilding missing replicas or fragments."
 _BROKEN_STREAM_STATES: Final = frozenset({"unreachable", "refused"})
 _WORKING_DEVICE_STATES: Final = frozenset({"ok", "draining", "drained"})
 
@@ -59,6 +61,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
         membership: member or leaving.
         maintenance_until_ms: The end of the current maintenance window, if there is one.
         repair: The remaining bytes and time, or None if the node knows of no missing blobs.
+        is_rebuilding: Whether the node is degraded only because it lacks replicas or fragments.
     """
 
     name: str
@@ -79,6 +82,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
     capacity_bytes: int | None = None
     devices: tuple[DeviceView, ...] = ()
     repair: RepairForecast | None = None
+    is_rebuilding: bool = False
 
 
 class Overview(msgspec.Struct, frozen=True):
@@ -88,6 +92,7 @@ class Overview(msgspec.Struct, frozen=True):
         node: The node that handled the request.
         has_quorum: Whether that node can serve requests. Always true on a standalone server.
         bucket_count, object_count, stored_bytes: The totals, or None if no node has reported them.
+            The bytes include noncurrent versions.
         missing_blobs: The under-replicated blobs that the responding nodes have counted.
         regions: The status of replication to each of the other regions.
         target_lag_s: The bucket replication lag of each target.
@@ -136,9 +141,10 @@ async def get_overview(context: GatewayContext) -> Overview:
         for target, lag_s in status.target_lag_s.items():
             lags[target] = max(lag_s, lags.get(target, 0.0))
     regions = (await view_regions(context)).regions if context.settings.other_regions else ()
+    missing_blobs = sum(each.missing_blobs for each in fresh)
     return Overview(
         region=context.settings.region,
-        state=_region_state(nodes, problems, regions),
+        state=_region_state(nodes, problems, regions, missing_blobs),
         node=local_node,
         is_cluster=is_cluster,
         has_quorum=has_quorum,
@@ -146,7 +152,7 @@ async def get_overview(context: GatewayContext) -> Overview:
         bucket_count=fresh[0].bucket_count if fresh else None,
         object_count=fresh[0].object_count if fresh else None,
         stored_bytes=fresh[0].stored_bytes if fresh else None,
-        missing_blobs=sum(each.missing_blobs for each in fresh),
+        missing_blobs=missing_blobs,
         regions=regions,
         target_lag_s=lags,
         problems=problems,
@@ -179,6 +185,12 @@ def _state_of(
         return State.UNKNOWN, "The node runs an older release, which does not report its status."
     if not is_fresh(status):
         return State.UNKNOWN, "The node responds, but has no recent status."
+    return _reported_state(name, status, member, problems)
+
+
+def _reported_state(
+    name: str, status: NodeStatus, member: MemberView | None, problems: Sequence[Problem]
+) -> tuple[State, str]:
     for problem in problems:
         if problem.node == name and problem.is_confirmed:
             is_critical = problem.severity is Severity.CRITICAL
@@ -191,7 +203,9 @@ def _state_of(
     for problem in problems:
         if problem.node == name and problem.severity is Severity.CRITICAL:
             return State.DEGRADED, f"{problem.summary}."
-    return State.HEALTHY, ""
+    if status.repair is not None:
+        return State.DEGRADED, _REBUILDING
+    return (State.UNKNOWN, _COUNTING) if status.awaits_first_count else (State.HEALTHY, "")
 
 
 def _node(
@@ -230,17 +244,21 @@ def _node(
         capacity_bytes=sum(each.used_bytes + each.free_bytes for each in status.devices),
         devices=status.devices,
         repair=None if status.repair is None else forecast_repair(context, status.repair),
+        is_rebuilding=reason == _REBUILDING,
     )
 
 
 def _region_state(
-    nodes: Sequence[NodeOverview], problems: Sequence[Problem], regions: Sequence[OtherRegionView]
+    nodes: Sequence[NodeOverview],
+    problems: Sequence[Problem],
+    regions: Sequence[OtherRegionView],
+    missing_blobs: int,
 ) -> State:
     states = {node.state for node in nodes}
     severities = {each.severity for each in problems if each.is_confirmed}
     if State.CRITICAL in states or Severity.CRITICAL in severities:
         return State.CRITICAL
     is_cut_off = any(each.state in _BROKEN_STREAM_STATES for each in regions)
-    if severities or is_cut_off or states & {State.DEGRADED, State.UNREACHABLE}:
+    if severities or is_cut_off or missing_blobs or states & {State.DEGRADED, State.UNREACHABLE}:
         return State.DEGRADED
     return State.UNKNOWN if State.UNKNOWN in states else State.HEALTHY

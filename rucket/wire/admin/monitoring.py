@@ -58,7 +58,11 @@ class MonitoringAdmin:
     async def _problems(self, _request: Request) -> Response:
         overview = await get_overview(self._context)
         unresponsive_states = (State.UNREACHABLE, State.UNKNOWN)
-        unchecked = [node.name for node in overview.nodes if node.state in unresponsive_states]
+        unchecked = [
+            node.name
+            for node in overview.nodes
+            if node.state in unresponsive_states and node.started_ms is None
+        ]
         return json_response(
             {"state": overview.state, "problems": overview.problems, "unchecked_nodes": unchecked}
         )

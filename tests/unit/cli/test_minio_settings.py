@@ -10,7 +10,9 @@ from rucket.cli.main import translate_minio_arguments
 from rucket.config.minio import MinioCommand, Translation, has_only_minio_credentials, translate
 from rucket.config.sources import load_settings
 from rucket.daemon.start_checks import check_machine
+from rucket.daemon.wiring.monitoring import build_metric_sources
 from rucket.model.errors import ConfigurationError, DataDirectoryError
+from rucket.observe.redundancy_metrics import RedundancyMetrics
 
 _ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "minio123"}
 _IMAGE_SETTINGS = Path(__file__).parents[3] / "platform" / "image" / "rucket.toml"
@@ -41,6 +43,20 @@ def test_the_usual_command_serves_the_console_and_moves_the_metrics(tmp_path: Pa
     assert _translated(console=":9002").settings.metrics_address.port == 9003
     assert not _translated(console=":9001", MINIO_BROWSER="off").settings.console.enabled
     assert not _translated().settings.console.enabled
+
+
+def test_several_directories_are_a_problem_until_it_is_acknowledged(monkeypatch) -> None:
+    def unprotected_count(directory: str) -> float:
+        sources = build_metric_sources(_translated(directory).settings)
+        (source,) = (each for each in sources if isinstance(each, RedundancyMetrics))
+        return next(source.collect()).samples[0].value
+
+    assert (unprotected_count("data"), unprotected_count("data{1...4}")) == (0, 4)
+    with monkeypatch.context() as patch:
+        patch.setenv("RUCKET__STORAGE__WARN_WITHOUT_REDUNDANCY", "false")
+        assert unprotected_count("data{1...4}") == 0
+    Path("rucket.toml").write_text("storage.warn_without_redundancy = false")
+    assert unprotected_count("data{1...4}") == 0
 
 
 def test_serve_keeps_its_own_defaults(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -72,6 +72,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "NotificationsDelayed": [("notification_oldest_event_age_seconds", 300, 301)],
     "NotificationsSetAside": [("notification_set_aside_events", 0, 1)],
     "NotificationsRefused": [("notification_refused_total", 0, 1)],
+    "DevicesUnprotected": [("storage_unprotected_devices", 0, 4)],
     "RoleTrustsAnyRepository": [("role_trusts_any_repository", 0, 1)],
     "AuditRecordsDropped": [("audit_records_dropped_total", 0, 1)],
     "AuditChangesWait": [("audit_oldest_change_age_seconds", 600, 601)],

@@ -14,8 +14,10 @@ from prometheus_client.core import Metric
 from rucket.daemon.telemetry.monitor import Monitor
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
+from rucket.datadir.run_files import repair_work_file
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError
+from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.devices import DeviceView
 from rucket.ports.monitoring import LATENCY_BOUNDS_S
 from rucket.service.admin import node_queries
@@ -139,6 +141,33 @@ async def test_a_node_without_a_usable_response_is_unreachable(tmp_path, respond
     assert await region.problems() == ["Node two is down"]
     assert (await region.get("problems"))["unchecked_nodes"] == ["two"]
     assert (await region.get("history"))["missing_nodes"] == ["two"]
+
+
+async def test_a_region_is_degraded_until_its_rebuild_has_finished(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.advance()
+    repair = RepairMetrics(repair_work_file(DataDirectory(str(tmp_path / "two"), OsDisk())).write)
+    assert await region.states() == ["unknown", "healthy", "unknown", "healthy"]
+
+    repair.is_missing(5, 500, counted_placement=1)
+    assert await region.states() == ["degraded", "healthy", "degraded", "healthy"]
+    assert (await region.get("problems"))["state"] == "degraded"
+
+    repair.is_missing(0, 0)
+    assert await region.states() == ["healthy"] * 4
+
+    region.one.add("rucket_repair_missing_blobs", 5)  # This includes the blobs of other nodes.
+    region.advance()
+    assert await region.states() == ["degraded", "healthy", "healthy", "healthy"]
+
+
+async def test_the_stored_bytes_include_noncurrent_versions(tmp_path) -> None:
+    region = Region(tmp_path)
+    region.one.add("rucket_storage_bytes_total", 3)
+    region.one.add("rucket_storage_noncurrent_bytes", 40)
+    region.advance()
+
+    assert (await region.get("overview"))["stored_bytes"] == 43
 
 
 async def test_a_frozen_node_does_not_hold_up_the_response(tmp_path, monkeypatch) -> None:

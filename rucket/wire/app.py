@@ -253,7 +253,9 @@ class _S3Application:
         if exchange.method == "PUT" and target.key and is_for_s3:
             return await self._put(exchange, target)
         cluster = self._context.cluster
-        if is_for_admin and exchange.raw_path in PATHS_WITHOUT_QUORUM:
+        if (is_for_admin and exchange.raw_path in PATHS_WITHOUT_QUORUM) or (
+            target.bucket is None and _is_sts_without_quorum(exchange)
+        ):
             await try_to_catch_up(self._context)
         elif cluster is not None and not self._is_local_read(exchange, target.bucket):
             await cluster.read_barrier()
@@ -579,6 +581,10 @@ class _S3Application:
         resource = unquote(exchange.raw_path.decode("latin-1"), errors="replace")
         document = render(error, resource, exchange.request_id, self._host_id)
         return S3Response(status=status, headers=headers, body=document)
+
+
+def _is_sts_without_quorum(exchange: Exchange) -> bool:
+    return exchange.raw_query in iam.QUERIES_WITHOUT_QUORUM and _is_for_iam(exchange)
 
 
 def _is_for_iam(exchange: Exchange) -> bool:

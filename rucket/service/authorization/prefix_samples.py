@@ -42,7 +42,7 @@ def prefix_samples(
     for key in general:
         yield msgspec.structs.replace(access, key=key, trail=None)
     find = lookup(access.known)
-    for base, statement in _statements(access, bucket_arn, bucket):
+    for base, statement in relevant_statements(access, bucket_arn, bucket):
         tags = {
             condition.key: condition.policy_values[0]
             for condition in statement.conditions
@@ -59,7 +59,7 @@ def prefix_samples(
                 yield sample.with_values(tags)
 
 
-def _statements(
+def relevant_statements(
     access: Access, bucket_arn: str, bucket: BucketInfo | None
 ) -> Iterator[tuple[str, Statement]]:
     """Yields each relevant statement, with the text that precedes the key in its resources."""

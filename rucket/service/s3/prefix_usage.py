@@ -10,6 +10,9 @@ from rucket.service.s3.prefix_scan import read_entries
 from rucket.state.rows import find_statistics
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.model.records import ObjectMetadata
     from rucket.service.context import ServiceContext
     from rucket.service.s3.prefix_scan import Cursor, Selection
 
@@ -28,20 +31,29 @@ class Usage(msgspec.Struct):
 
 
 async def count_step(
-    context: ServiceContext, selection: Selection, cursor: Cursor
+    context: ServiceContext,
+    selection: Selection,
+    cursor: Cursor,
+    visit: Callable[[str, ObjectMetadata], None] | None = None,
 ) -> tuple[Usage, Cursor | None]:
-    """Returns the usage for the next batch of entries, and a cursor (None after the last batch)."""
-    if not selection.prefix and not cursor.key:
+    """Returns the usage for the next batch of entries, and a cursor (None after the last batch).
+
+    Args:
+        visit: Receives the key and the metadata of each current object.
+    """
+    if not selection.prefix and not cursor.key and visit is None:
         return _whole_bucket(context, selection), None
     usage = Usage()
     for _ in range(SLICES_PER_STEP):
         entries, has_more = await read_entries(context, selection, cursor, ENTRIES_PER_SLICE)
-        for _key, metadata, is_latest in entries:
+        for key, metadata, is_latest in entries:
             if metadata.is_delete_marker:
                 usage.delete_marker_count += 1
             elif is_latest:
                 usage.object_count += 1
                 usage.size_bytes += metadata.size_bytes
+                if visit is not None:
+                    visit(key, metadata)
             else:
                 usage.noncurrent_count += 1
                 usage.noncurrent_size_bytes += metadata.size_bytes

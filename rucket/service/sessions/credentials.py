@@ -10,6 +10,11 @@ from rucket.model.errors import CorruptionError, ExpiredToken, InvalidAccessKeyI
 from rucket.service.identity.key_wrapping import unwrap_key
 from rucket.service.identity.principals import cached
 from rucket.service.identity.users import Credentials, find_credentials
+from rucket.service.sessions.monitoring_tokens import (
+    MONITORING_KEY_ID,
+    MONITORING_POLICY,
+    monitoring_key,
+)
 from rucket.service.sessions.revocation import is_revoked
 from rucket.service.sessions.session_requesters import session_requester
 from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, key_id_of, open_token
@@ -74,7 +79,13 @@ def resolve_session(
 
 
 def _open(sealing_key: bytes, access_key_id: str, token: str, snapshot: Snapshot) -> _OpenedToken:
-    key = SESSION_KEY.get(snapshot, key_id_of(token))
+    key_id = key_id_of(token)
+    if key_id == MONITORING_KEY_ID:
+        claims, secret = open_token(token, access_key_id, monitoring_key(sealing_key))
+        if claims.links[-1].policy != MONITORING_POLICY:
+            raise InvalidToken
+        return _OpenedToken(claims, secret, is_revoked(snapshot, claims))
+    key = SESSION_KEY.get(snapshot, key_id)
     if key is None:
         raise InvalidToken
     try:

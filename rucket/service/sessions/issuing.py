@@ -13,6 +13,7 @@ from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.identity.principals import find_policy_id
 from rucket.service.node_versions import require_version
 from rucket.service.sessions.key_rotation import SessionKeys
+from rucket.service.sessions.monitoring_tokens import MONITORING_KEY_ID, monitoring_key
 from rucket.service.sessions.revocation import newest_revocation
 from rucket.service.sessions.session_requesters import session_requester
 from rucket.service.sessions.tokens import Link, new_access_key_id, pack, seal_token
@@ -142,10 +143,13 @@ def expiry_after(now_ms: int, duration_s: int) -> int:
     return (now_ms // 1000 + duration_s) * 1000
 
 
-async def issue(context: ServiceContext, claims: SessionClaims) -> IssuedSession:
+async def issue(
+    context: ServiceContext, claims: SessionClaims, *, is_for_monitoring: bool = False
+) -> IssuedSession:
     """Issues the credentials and the encrypted token for a new session.
 
-    The session itself is not stored. A session key is created if none exists yet.
+    The session itself is not stored. A session key is created if none exists yet, except for a
+    monitoring session, which needs no stored key.
 
     Raises:
         PackedPolicyTooLarge: The claims do not fit into a token.
@@ -158,8 +162,12 @@ async def issue(context: ServiceContext, claims: SessionClaims) -> IssuedSession
     links = (*earlier, msgspec.structs.replace(link, seen_hlc=seen_hlc))
     claims = msgspec.structs.replace(claims, links=links, expires_ms=expires_ms)
     pack(claims)  # An oversized request must fail before it creates the first key.
-    key = await context.singleton(SessionKeys).current()
-    sealed = seal_token(claims, key.key_id, key.material, context.random)
+    if is_for_monitoring:
+        key_id, material = MONITORING_KEY_ID, monitoring_key(context.settings.sealing_key)
+    else:
+        key = await context.singleton(SessionKeys).current()
+        key_id, material = key.key_id, key.material
+    sealed = seal_token(claims, key_id, material, context.random)
     if (audited := AUDITED_REQUEST.get()) is not None:
         audited.issued(requester, link.access_key_id)
     return IssuedSession(requester, claims, sealed)

@@ -126,6 +126,7 @@ async def _delete_access_key(call: Call) -> Value:
     else:
         user, _ = authorized_user(call)
         check_key_deletion(call, subject_of_user(user), call.text("AccessKeyId"))
+        call.stop_if_dry_run()
         await iam.remove_access_key(call.context, user, call.text("AccessKeyId"))
     return {}
 
@@ -162,7 +163,7 @@ def _user_of_key(settings: ServiceSettings, snapshot: Snapshot, key_id: str) -> 
 
 OPERATIONS: Final = {
     "CreateAccessKey": Operation(_create_access_key, "UserName"),
-    "DeleteAccessKey": Operation(_delete_access_key, "UserName AccessKeyId"),
+    "DeleteAccessKey": Operation(_delete_access_key, "UserName AccessKeyId DryRun"),
     "GetAccessKeyLastUsed": Operation(_get_access_key_last_used, "AccessKeyId"),
     "ListAccessKeys": Operation(_list_access_keys, f"UserName {PAGING}"),
     "UpdateAccessKey": Operation(_update_access_key, "UserName AccessKeyId Status"),

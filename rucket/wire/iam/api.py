@@ -31,6 +31,7 @@ from rucket.wire.iam import (
     absent_features,
     access_keys,
     account,
+    caller_access,
     caller_identity,
     groups,
     oidc_providers,
@@ -69,6 +70,7 @@ _OPERATIONS: Final[dict[str, Operation]] = {
     **absent_features.OPERATIONS,
     **access_keys.OPERATIONS,
     **account.OPERATIONS,
+    **caller_access.OPERATIONS,
     **caller_identity.OPERATIONS,
     **groups.OPERATIONS,
     **oidc_providers.OPERATIONS,
@@ -85,6 +87,12 @@ UNKNOWN: Final = "UnknownAction"
 OPERATIONS: Final = _OPERATIONS.keys() | {UNKNOWN}
 IAM_OPERATIONS: Final = {name for name, each in _OPERATIONS.items() if each.namespace == IAM}
 """The operations that do not belong to STS."""
+
+QUERIES_WITHOUT_QUORUM: Final = frozenset({b"Action=GetCallerAccess", b"Action=GetMonitoringToken"})
+"""The query strings of the operations that a node may serve from its last known state.
+
+`read_form` ensures that the body does not select another operation.
+"""
 
 
 def is_sts_query(raw_query: bytes) -> bool:

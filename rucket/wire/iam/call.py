@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from rucket.model.errors import ValidationError
+from rucket.model.errors import DryRunOperation, ValidationError
 from rucket.service.authorization.decision import authorize_action
 from rucket.wire.http.headers import parse_number
 from rucket.wire.s3.protocol.request_conditions import access_of
@@ -91,6 +91,15 @@ class Call:
     def flag(self, name: str) -> bool:
         """Returns a Boolean parameter, which is false by default."""
         return self.choice(name, "true", "false", default="false") == "true"
+
+    def stop_if_dry_run(self) -> None:
+        """Ends a request with ``DryRun=true``. Call this after all checks and before the change.
+
+        Raises:
+            DryRunOperation: As in EC2, this is an error, so that no log shows a successful change.
+        """
+        if self.flag("DryRun"):
+            raise DryRunOperation
 
     def structures(self, name: str) -> list[dict[str, str]]:
         """Returns the members of a list parameter. Each member is a dictionary of its fields."""

@@ -99,6 +99,7 @@ async def _remove_user(call: Call) -> Value:
         call.authorize(group.arn)
         authorize_removal(call, user, documents_of(call, subject_of_record(group)))
     check_leaving(call, user, name)
+    call.stop_if_dry_run()
     await commit_writes(
         call.context, *(MEMBERSHIP.write(user.id, None, g.record_id) for g in groups)
     )
@@ -125,6 +126,6 @@ OPERATIONS: Final = {
         f"PathPrefix {PAGING}",
     ),
     "ListGroupsForUser": Operation(_list_groups_for_user, f"UserName {PAGING}"),
-    "RemoveUserFromGroup": Operation(_remove_user, "GroupName UserName"),
+    "RemoveUserFromGroup": Operation(_remove_user, "GroupName UserName DryRun"),
     "UpdateGroup": Operation(_update_group, "GroupName NewGroupName NewPath"),
 }

@@ -119,6 +119,7 @@ async def _delete_policy(subject_type: str, call: Call) -> Value:
     subject = authorized_subject(call, subject_type)
     name, document = _inline_policy(call, subject)
     authorize_removal(call, subject, [document])
+    call.stop_if_dry_run()
     if subject_type == USER:
         await iam.delete_policy(call.context, subject.user, name)
     else:
@@ -175,6 +176,7 @@ async def _detach(subject_type: str, call: Call) -> Value:
     for each in detached:
         authorize_removal(call, subject, documents_of(call, each))
         check_detachment(call, subject, each)
+    call.stop_if_dry_run()
     if subject_type == USER and is_built_in(policy_ids[0]):
         await iam.detach_policy(call.context, subject.user, policy_ids[0])
     else:
@@ -233,10 +235,10 @@ OPERATIONS: Final = {
     for types, action, run, parameters in (
         (_WITH_POLICIES, "Put{}Policy", _put_policy, "PolicyName PolicyDocument"),
         (_WITH_POLICIES, "Get{}Policy", _get_policy, "PolicyName"),
-        (_WITH_POLICIES, "Delete{}Policy", _delete_policy, "PolicyName"),
+        (_WITH_POLICIES, "Delete{}Policy", _delete_policy, "PolicyName DryRun"),
         (_WITH_POLICIES, "List{}Policies", _list_policies, PAGING),
         (_WITH_POLICIES, "Attach{}Policy", _attach, "PolicyArn"),
-        (_WITH_POLICIES, "Detach{}Policy", _detach, "PolicyArn"),
+        (_WITH_POLICIES, "Detach{}Policy", _detach, "PolicyArn DryRun"),
         (_WITH_POLICIES, "ListAttached{}Policies", _list_attached, f"PathPrefix {PAGING}"),
         (_WITH_BOUNDARY, "Put{}PermissionsBoundary", _put_boundary, "PermissionsBoundary"),
         (_WITH_BOUNDARY, "Delete{}PermissionsBoundary", _delete_boundary, ""),

@@ -86,7 +86,9 @@ async def set_key_status(call: Call, *, is_active: bool) -> None:
 
 async def delete_key(call: Call) -> None:
     """Deletes the key specified in the request."""
-    await service_keys.delete_service_key(call.context, _requested_key(call))
+    key = _requested_key(call)
+    call.stop_if_dry_run()
+    await service_keys.delete_service_key(call.context, key)
 
 
 def _requested_key(call: Call) -> ServiceKey:

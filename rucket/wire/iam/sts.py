@@ -1,7 +1,7 @@
 """The STS operations that issue temporary credentials.
 
 Source: AWS Security Token Service API Reference. Requests that specify no role behave as they do in
-MinIO. GetSignInToken and SignOut are Rucket's own operations.
+MinIO. GetSignInToken, GetMonitoringToken and SignOut are Rucket's own operations.
 """
 
 from __future__ import annotations
@@ -89,7 +89,14 @@ async def _get_session_token(call: Call) -> Value:
 
 async def _get_sign_in_token(call: Call) -> Value:
     duration_s = _duration_s(call, ROLE_DURATION_S_MAX) or ROLE_DURATION_S_MAX
-    issued = await sign_in.get_sign_in_token(call.context, _caller(call), duration_s)
+    return _sign_in_result(await sign_in.get_sign_in_token(call.context, _caller(call), duration_s))
+
+
+async def _get_monitoring_token(call: Call) -> Value:
+    return _sign_in_result(await sign_in.get_monitoring_token(call.context, _caller(call)))
+
+
+def _sign_in_result(issued: IssuedSession) -> Value:
     return {
         "Credentials": _credentials(issued),
         "Arn": issued.requester.caller_arn,
@@ -203,6 +210,7 @@ OPERATIONS: Final = {
     "AssumeRoleWithWebIdentity": Operation(
         _assume_role_with_web_identity, f"{_SESSION} {_WEB_TOKENS} SignIn", STS, is_anonymous=True
     ),
+    "GetMonitoringToken": Operation(_get_monitoring_token, "", STS),
     "GetSessionToken": Operation(_get_session_token, f"DurationSeconds {_MFA}", STS),
     "GetSignInToken": Operation(_get_sign_in_token, "DurationSeconds", STS),
     "SignOut": Operation(_sign_out, "", STS),

@@ -97,6 +97,7 @@ class RequestAudit:
         if self._scope == "none" or exchange.operation == "Health":
             return False
         is_read = exchange.method in {"GET", "HEAD"} and not exchange.form
+        is_read |= exchange.operation == "GetCallerAccess"  # The console sends it for every page.
         return self._scope == "all" or not is_read or exchange.status == HTTPStatus.FORBIDDEN
 
 

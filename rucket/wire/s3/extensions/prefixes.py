@@ -15,6 +15,7 @@ from rucket.service.geo.placement import home_of
 from rucket.service.s3.emptying import empty_step
 from rucket.service.s3.prefix_scan import Cursor, Selection
 from rucket.service.s3.prefix_usage import count_step
+from rucket.wire.s3.extensions.read_check import ReadCheck
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.extensions.restore_times import format_restore_time
 from rucket.wire.s3.extensions.step_requests import check_parameters, cursor_of, flag_of
@@ -36,10 +37,16 @@ _FAILURES_SHOWN_MAX: Final = 20
 async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Response:
     """Counts the next batch of objects under a prefix."""
     selection, cursor = _selection(request, context), cursor_of(request, context)
-    usage, next_cursor = await count_step(context, selection, cursor)
+    check = None
+    if request.query.single("x-rucket-usage") == "unreadable":
+        check = ReadCheck(request, selection.bucket)
+    usage, next_cursor = await count_step(
+        context, selection, cursor, check.visit if check else None
+    )
     return json_response(
         {
             **msgspec.structs.asdict(usage),
+            **(check.fields() if check else {}),
             "next_token": next_cursor and next_cursor.token(),
             "empty_token": Cursor(cursor.as_of).token(),
         }

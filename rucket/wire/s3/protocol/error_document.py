@@ -192,6 +192,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
         errors.MissingContentLength: "You must provide the Content-Length HTTP header.",
     },
     412: {
+        errors.DryRunOperation: "The request is allowed, but DryRun is set, so nothing changed.",
         errors.PreconditionFailed: "At least one of the pre-conditions you specified did not hold",
     },
     416: {

@@ -73,3 +73,27 @@ def test_signing_out_ends_only_that_session_and_those_derived_from_it(store: Sto
 
     assert [leaving.get(), derived.get(), staying.get()] == ["InvalidToken", "InvalidToken", "ok"]
     assert store.root.call("SignOut").code == "AccessDenied"
+
+
+def test_a_monitoring_session_is_short_and_can_do_nothing_else(store: Store) -> None:
+    role = store.role("powerful", _EVERYTHING)
+    session = store.root.session("GetMonitoringToken")
+
+    refusals = [session.get(), session.put(), session.assume(role)]
+    actions = "ListUsers", "AssumeRole", "GetSessionToken", "GetMonitoringToken"
+    refusals += [session.call(action).code for action in actions]
+    assert set(refusals) == {"AccessDenied"}
+    assert not has_admin_access(session)
+    assert not _can_create_service_keys(session)
+    store.advance(HOUR_MS // 4)
+    assert session.get() == "ExpiredToken"
+
+
+def test_only_operators_who_may_sign_in_get_a_monitoring_session(store: Store) -> None:
+    viewing = {"Action": "admin:GetOverview", "Resource": "*"}
+    ban = {"Effect": "Deny", "Action": "sts:GetSignInToken", "Resource": "*"}
+    documents = {"viewer": policy(viewing), "banned": policy(viewing, ban), "app": _EVERYTHING}
+
+    codes = [store.user(*each).call("GetMonitoringToken").code for each in documents.items()]
+
+    assert codes == ["ok", "AccessDenied", "AccessDenied"]

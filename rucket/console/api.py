@@ -85,15 +85,20 @@ class ApiResponse:
     @cached_property
     def xml(self) -> ET.Element:
         """The body as an XML element without namespaces."""
-        root = ET.fromstring(self.body.lstrip())  # noqa: S314 - this server wrote the document
-        for element in root.iter():
-            element.tag = element.tag.rpartition("}")[2]
-        return root
+        return parse_xml(self.body)
 
     @cached_property
     def json(self) -> Any:
         """The decoded JSON body, or None if the body is empty."""
         return msgspec.json.decode(self.body) if self.body else None
+
+
+def parse_xml(document: bytes | str) -> ET.Element:
+    """Parses a document that has no DOCTYPE declaration, and removes the namespaces."""
+    root = ET.fromstring(document.lstrip())  # noqa: S314 - there are no entities to expand
+    for element in root.iter():
+        element.tag = element.tag.rpartition("}")[2]
+    return root
 
 
 async def optional(call: Awaitable[_T], *codes: str) -> _T | None:
@@ -197,13 +202,14 @@ class Api:
         self, service: str, action: str, parameters: Mapping[str, object]
     ) -> ET.Element:
         form = [
-            ("Action", action),
             ("Version", _VERSIONS[service]),
             *_flatten_parameters("", parameters),
         ]
         headers = {"content-type": "application/x-www-form-urlencoded"}
         body = urlencode(form, quote_via=quote, errors="replace").encode()
-        response = await _read(await self._send(service, "POST", "/", None, headers, body))
+        # The server decides from the query, before it reads the body, whether it needs a quorum.
+        query = {"Action": action}
+        response = await _read(await self._send(service, "POST", "/", query, headers, body))
         return response.xml[0]
 
     async def _send(

@@ -13,7 +13,9 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.routing import Match, Route
 
 from rucket.console import pages, sign_in, single_sign_on
+from rucket.console.access import load_access
 from rucket.console.api import ApiError
+from rucket.console.confirmation import ConfirmationRequiredError
 from rucket.console.csrf import require_token
 from rucket.console.page import SESSION_COOKIE, FormError, Page
 from rucket.console.responses import ResponseSender
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
 
     from starlette.responses import Response
 
+    from rucket.console.confirmation import Confirmation
     from rucket.console.options import ConsoleOptions
     from rucket.console.sections import PageRoute, Section
     from rucket.ports.asgi import Receive, Scope, Send
@@ -90,6 +93,8 @@ class Console:
 async def _respond(page: Page, route: PageRoute | None) -> Response:
     try:
         return await _handle(page, route)
+    except ConfirmationRequiredError as error:
+        return _ask(page, error.confirmation)
     except FormError as error:
         return error_response(page, ApiError(HTTPStatus.BAD_REQUEST, "InvalidInput", str(error)))
     except ApiError as error:
@@ -112,6 +117,8 @@ async def _handle(page: Page, route: PageRoute | None) -> Response:
         )
         response.headers["connection"] = "close"
         return response
+    if page.session is not None and not (route and route.is_public):
+        await _load_access(page)
     if route is None:
         raise ApiError(HTTPStatus.NOT_FOUND, "NotFound", "There is no page at this address.")
     if not route.is_public:
@@ -122,7 +129,30 @@ async def _handle(page: Page, route: PageRoute | None) -> Response:
     return await route.handler(page)
 
 
+async def _load_access(page: Page) -> None:
+    """Finds out what a whole page should offer. If that fails, the page offers everything."""
+    if page.request.method == "GET" and not page.is_htmx and not _is_script(page):
+        actions = (item.action for item in page.site.navigation)
+        with suppress(ApiError):
+            page.access = await load_access(page.api, actions, page.params.get("bucket", ""))
+
+
+def _ask(page: Page, confirmation: Confirmation) -> Response:
+    question = {**confirmation._asdict(), "token": confirmation.token}
+    response = page.json_response(question, HTTPStatus.CONFLICT)
+    response.headers["x-rucket-confirmation"] = confirmation.token
+    return response
+
+
 async def _home(page: Page) -> Response:
+    """Opens the bucket list, or the only place in which the user can work."""
+    if page.user.is_monitoring_only:
+        paths = (item.path for items in page.navigation.values() for item in items)
+        return page.redirect(page.url(next(paths, "/operations")))
+    access = await load_access(page.api, all_buckets=True)
+    if len(access.locations) == 1 and not access.has_whole_bucket and not access.is_truncated:
+        (only,) = access.locations
+        return page.redirect(page.url(f"/buckets/{only.bucket}/objects", prefix=only.prefix))
     return page.redirect(page.url("/buckets"))
 
 

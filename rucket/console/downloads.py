@@ -21,6 +21,26 @@ _SANDBOX: Final = (
 _MEDIA: Final = re.compile(
     r"image/(png|jpeg|gif|webp|avif|bmp|x-icon|svg\+xml)|(video|audio)/[a-z0-9.-]+"
 )
+_ENCODING_SUFFIXES: Final = {
+    "gzip": (".gz", ".tgz", ".svgz", ".gzip"),
+    "br": (".br",),
+    "zstd": (".zst", ".tzst", ".zstd"),
+    "deflate": (".zz",),
+    "compress": (".Z", ".z"),
+}
+"""The file extension for each content encoding, followed by others that imply the encoding."""
+
+
+def stored_file_name(name: str, headers: Mapping[str, str]) -> str:
+    """Adds the extension for an object's content encoding, such as ``.gz``.
+
+    Downloads contain the stored bytes, so that they can be resumed and match their checksums.
+    """
+    for encoding in headers.get("content-encoding", "").lower().split(","):
+        suffixes = _ENCODING_SUFFIXES.get(encoding.strip().removeprefix("x-"))
+        if suffixes and not name.lower().endswith(suffixes):
+            name += suffixes[0]
+    return name
 
 
 def untrusted_response(

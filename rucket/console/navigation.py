@@ -18,6 +18,7 @@ class NavItem:
     Attributes:
         order: the position within the group.
         for_operators: whether to hide the entry from users outside the root user's account.
+        action: the permission without which the entry is hidden.
     """
 
     label: str
@@ -26,6 +27,7 @@ class NavItem:
     group: str
     order: int = 0
     for_operators: bool = False
+    action: str = ""
 
 
 def group_items(items: Sequence[NavItem], *, is_operator: bool) -> dict[str, list[NavItem]]:

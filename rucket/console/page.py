@@ -15,6 +15,7 @@ import msgspec
 from starlette.datastructures import ImmutableMultiDict
 from starlette.responses import Response
 
+from rucket.console.access import UserAccess
 from rucket.console.api import Api
 from rucket.console.assets import accepts_gzip
 from rucket.console.formatting import format_bytes
@@ -60,6 +61,7 @@ class Page:
     Attributes:
         session: None if the user is not signed in.
         toast: the confirmation message from the previous request, shown by the page layout.
+        access: what the user can use. It is loaded only for GET requests for whole pages.
     """
 
     def __init__(self, site: Site, request: Request) -> None:
@@ -70,6 +72,7 @@ class Page:
         self.session = site.cookies.read(request, SESSION_COOKIE, Session)
         self.api = self.api_of(self.session)
         self.toast = ""
+        self.access = UserAccess()
         self._body: bytes | None = None
 
     def api_of(self, session: Session | None) -> Api:
@@ -114,7 +117,16 @@ class Page:
     @property
     def navigation(self) -> dict[str, list[NavItem]]:
         """The sidebar entries, grouped by heading."""
-        return group_items(self.site.navigation, is_operator=self.user.is_operator)
+        items = [
+            item
+            for item in self.site.navigation
+            if (self.may(item.action) if item.action else not self.user.is_monitoring_only)
+        ]
+        return group_items(items, is_operator=self.user.is_operator)
+
+    def may(self, action: str) -> bool:
+        """Returns whether to offer an action. S3 actions refer to any part of the bucket."""
+        return action not in self.access.denied
 
     @property
     def current_item(self) -> NavItem | None:

@@ -19,6 +19,7 @@ class User(msgspec.Struct, frozen=True, array_like=True):
         is_operator: whether the user belongs to the account of the server's root user.
         is_federated: whether the user signed in through OpenID Connect.
         expires_ms: the time at which the session ends.
+        is_monitoring_only: whether the user signed in during an outage, with a limited session.
     """
 
     name: str
@@ -28,6 +29,7 @@ class User(msgspec.Struct, frozen=True, array_like=True):
     is_operator: bool
     is_federated: bool
     expires_ms: int
+    is_monitoring_only: bool = False
 
 
 class Session(msgspec.Struct, frozen=True, array_like=True):

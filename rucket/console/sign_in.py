@@ -8,7 +8,7 @@ from datetime import datetime
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.console.api import Api, ApiError
+from rucket.console.api import Api, ApiError, optional
 from rucket.console.csrf import require_token
 from rucket.console.page import SESSION_COOKIE
 from rucket.console.sections import PageRoute, post
@@ -73,6 +73,7 @@ def start_session(page: Page, result: Element, next_url: str, federated_name: st
         is_operator=account_id == page.site.options.operator_account_id(),
         is_federated=bool(federated_name),
         expires_ms=page.now_ms + lifetime_s * 1000,
+        is_monitoring_only=result.tag == "GetMonitoringTokenResult",
     )
     session = Session(
         user,
@@ -81,6 +82,8 @@ def start_session(page: Page, result: Element, next_url: str, federated_name: st
         result.findtext("Credentials/SecretAccessKey", ""),
         result.findtext("Credentials/SessionToken", ""),
     )
+    if user.is_monitoring_only and not next_url.startswith(page.url("/operations")):
+        next_url = ""
     response = page.redirect(return_url(page, next_url))
     page.site.cookies.write(page.request, response, SESSION_COOKIE, session, lifetime_s)
     return response
@@ -124,7 +127,7 @@ async def _exchange(page: Page, access_key: str, secret_key: str) -> Element:
         credentials = SigningCredentials(access_key, secret_key, page.region)
         api = Api(page.site.options, page.request.scope, credentials)
         try:
-            result = await api.sts("GetSignInToken")
+            result = await _request_session(api)
         except ApiError as error:
             if error.code not in _WRONG_KEY_CODES:
                 throttle.refund(host, access_key)
@@ -134,6 +137,19 @@ async def _exchange(page: Page, access_key: str, secret_key: str) -> Element:
             return result
     _logger.warning("a sign-in to the console from %s failed", host or "an unknown address")
     raise ApiError(HTTPStatus.FORBIDDEN, "SignInFailed", _WRONG_KEY)
+
+
+async def _request_session(api: Api) -> Element:
+    """Requests a full session. During an outage, an operator gets a monitoring session instead."""
+    try:
+        return await api.sts("GetSignInToken")
+    except ApiError as error:
+        if error.code != "ServiceUnavailable":
+            raise
+        limited = await optional(api.sts("GetMonitoringToken"), "AccessDenied")
+        if limited is None:
+            raise
+        return limited
 
 
 async def _sign_out(page: Page) -> Response:

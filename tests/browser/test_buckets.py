@@ -57,6 +57,8 @@ def test_a_policy_is_built_from_a_template_simulated_and_saved(
     expect(tab.locator("#simulation")).to_contain_text("Allowed")
     check_accessibility(tab)
     tab.get_by_role("button", name="Save policy").click()
+    expect(tab.get_by_role("dialog")).to_contain_text(f"{bucket}/public/*")
+    tab.get_by_role("button", name="Allow public access").click()
     _expect_toast(tab, "Saved the policy.")
     assert f"{bucket}/public/*" in s3.get_bucket_policy(Bucket=bucket)["Policy"]
 

@@ -66,12 +66,11 @@ def test_an_upload_resumes_after_a_failure_and_asks_before_replacing(
     tab.goto(f"/buckets/{bucket}/objects")
 
     tab.locator("#pick-files").set_input_files(tmp_path / "a.bin")
+    _button(tab, "Replace").click()
     expect(tab.get_by_text("client_max_body_size")).to_be_visible()
     check_accessibility(tab)
-    _button(tab, "Retry").click()
-    expect(_button(tab, "Replace")).to_be_visible()
     assert s3.get_object(Bucket=bucket, Key="a.bin")["Body"].read() == b"old"
-    _button(tab, "Replace").click()
+    _button(tab, "Retry").click()
 
     expect(tab.get_by_role("cell", name="8 MiB")).to_be_visible()
     assert s3.get_object(Bucket=bucket, Key="a.bin")["Body"].read() == body

@@ -63,14 +63,22 @@ class Form:
         return self._console.post(self._action, data={**self.fields, **changes}, htmx=True)
 
     def save(self, **changes: str | list[str]) -> httpx.Response:
-        response = self.submit(**changes)
+        response = confirmed(self._console, self.submit(**changes))
         assert response.status_code < 300, text_of(response)
         return response
 
     def error(self, **changes: str | list[str]) -> str:
-        response = self.submit(**changes)
+        response = confirmed(self._console, self.submit(**changes))
         assert 400 <= response.status_code < 500, text_of(response)
         return text_of(response)
+
+
+def confirmed(console: ConsoleClient, response: httpx.Response) -> httpx.Response:
+    """Accepts the server's question, if the response has one."""
+    if token := response.headers.get("x-rucket-confirmation"):
+        response.request.headers["x-rucket-confirmed"] = token
+        return console.http.send(response.request)
+    return response
 
 
 def address_of(page: httpx.Response, label: str) -> str:
@@ -86,4 +94,4 @@ def address_of(page: httpx.Response, label: str) -> str:
 
 def press(console: ConsoleClient, path: str, label: str) -> httpx.Response:
     """Presses a button that sends a request by itself."""
-    return console.post(address_of(console.get(path), label), htmx=True)
+    return confirmed(console, console.post(address_of(console.get(path), label), htmx=True))

@@ -25,3 +25,12 @@ def new_user(iam: Any, *statements: dict[str, Any], name: str = "") -> tuple[str
         iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=policy(*statements))
     key = iam.create_access_key(UserName=name)["AccessKey"]
     return key["AccessKeyId"], key["SecretAccessKey"]
+
+
+def home_folder(bucket: str, *parents: str) -> list[dict[str, Any]]:
+    """Returns statements that allow working in ``home/USER/``, and listing the given parents."""
+    arn, pattern = f"arn:aws:s3:::{bucket}", "home/${aws:username}/*"
+    return [
+        allow("s3:ListBucket", arn, Condition={"StringLike": {"s3:prefix": [*parents, pattern]}}),
+        allow(["s3:GetObject", "s3:PutObject"], f"{arn}/{pattern}"),
+    ]

@@ -214,18 +214,6 @@ def test_member_names_are_relative_and_distinct(paths: list[str], names: list[st
     assert list(map(ArchivePaths().name_of, paths)) == names
 
 
-def test_a_zip_download_breaks_off_if_an_object_cannot_be_read(
-    pages: Pages, restricted: Callable[[str, str], Pages]
-) -> None:
-    pages.upload("f/a", bytes(600_000))
-    pages.upload("f/secret/b", b"secret")
-    user = restricted("s3:GetObject", "f/secret/*")
-
-    with pytest.raises(httpx.TransportError):
-        user.get("zip", prefix="f/")
-    assert user.get("zip", prefix="f/secret/").status_code == 403
-
-
 def test_a_failed_zip_does_not_end_with_the_directory_of_a_member() -> None:
     member, received = io.BytesIO(), io.BytesIO()
     with zipfile.ZipFile(member, "w") as archive:

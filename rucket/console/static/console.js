@@ -112,9 +112,19 @@ window.Rucket = (() => {
     return status ? `The request failed with status ${status}. Try again.` : UNREACHABLE;
   }
 
+  // The server has described a dangerous change. If the user accepts it, the request is repeated.
+  const confirmedTokens = new WeakMap();
+  async function confirmAndRepeat(xhr, { elt: source, verb, path }) {
+    const question = JSON.parse(xhr.responseText);
+    if (!(await confirm(question))) return;
+    confirmedTokens.set(source, question.token);
+    htmx.ajax(verb, path, { source });
+  }
+
   // Shows a failed htmx request where the user is looking.
   function showFailure({ detail: { xhr, target, requestConfig } }) {
     if (xhr.status === 401) return signInAgain();
+    if (xhr.getResponseHeader("X-Rucket-Confirmation")) return confirmAndRepeat(xhr, requestConfig);
     const { elt: source, verb } = requestConfig;
     let alert = element("div", "alert danger");
     if (xhr.getResponseHeader("X-Rucket-Error")) {
@@ -219,12 +229,15 @@ window.Rucket = (() => {
 
   on("htmx:configRequest", ({ detail }) => {
     detail.headers["X-CSRF-Token"] = headers()["X-CSRF-Token"];
+    if (confirmedTokens.has(detail.elt)) detail.headers["X-Rucket-Confirmed"] = confirmedTokens.get(detail.elt);
+    confirmedTokens.delete(detail.elt);
   });
 
   on("htmx:confirm", async (event) => {
     const { question, elt, issueRequest } = event.detail;
     if (!question) return;
     event.preventDefault();
+    if (confirmedTokens.has(elt)) return issueRequest(true);
     const data = elt.closest("[hx-confirm]").dataset;
     const { confirmTitle: title, confirmLabel: label, confirmText: typed } = data;
     if (await confirm({ title, text: question, label, typed })) issueRequest(true);

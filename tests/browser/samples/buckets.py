@@ -16,7 +16,7 @@ PAGES = [
         f"{_SETTINGS}/{name}"
         for name in """
         versioning lifecycle lifecycle/rule quota tags policy cors cors/rule notifications
-        lifecycle/xml website regions delete
+        lifecycle/xml public-access website regions delete
         """.split()
     ),
 ]

@@ -14,6 +14,7 @@ PAGES = [
     f"{_BASE}?prefix=drafts/",
     f"{_BASE}/rewind?time=2020-01-01T00:00:00Z",
     f"{_BASE}/search?q=launch",
+    f"{_BASE}/unfinished",
     f"{_BASE}/details?key=hero-banner.png",
     f"{_BASE}/details?key=release-notes.md",
     f"{_BASE}/empty",
@@ -60,6 +61,7 @@ def seed(server: RucketProcess) -> None:
     for key, size_bytes in _SIZES.items():
         s3.put_object(**bucket, Key=key, Body=bytes(size_bytes))
     s3.delete_object(**bucket, Key="campaigns/old-plan.pdf")
+    s3.create_multipart_upload(**bucket, Key="videos/keynote.mp4")
     for length in (40, 110, None):
         s3.put_object(
             **bucket, Key="release-notes.md", Body=_NOTES[:length], ContentType="text/markdown"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rucket.console.pages.buckets import (
     cors,
@@ -13,12 +13,18 @@ from rucket.console.pages.buckets import (
     overview,
     policy,
     protection,
+    public_access,
     quota,
     regions,
     tags,
 )
 from rucket.console.pages.buckets.frame import with_settings_layout
 from rucket.console.sections import NavItem, Section, get, post
+
+if TYPE_CHECKING:
+    from starlette.responses import Response
+
+    from rucket.console.page import Page
 
 _SETTINGS: Final = "/buckets/{bucket}/settings"
 _FORMS: Final = {
@@ -27,9 +33,18 @@ _FORMS: Final = {
     "tags": (tags.show_tags, tags.save_tags),
     "quota": (quota.show_quota, quota.save_quota),
     "policy": (policy.show_policy, policy.save_policy),
+    "public-access": (public_access.show_block, public_access.save_block),
     "regions": (regions.show_regions, regions.save_regions),
     "delete": (listing.show_deletion, listing.delete_bucket),
 }
+
+
+async def _show_first_setting(page: Page) -> Response:
+    first = next(iter(page.access.settings), "versioning")
+    if first != "versioning":
+        return page.redirect(page.url(f"/buckets/{page.params['bucket']}/settings/{first}"))
+    return await with_settings_layout(first, protection.show_versioning)(page)
+
 
 SECTION: Final = Section(
     routes=[
@@ -37,7 +52,7 @@ SECTION: Final = Section(
         post("/buckets", listing.create_bucket),
         post("/open-bucket", listing.open_bucket),
         get("/buckets/{bucket}", overview.show_overview),
-        get(_SETTINGS, with_settings_layout("versioning", protection.show_versioning)),
+        get(_SETTINGS, _show_first_setting),
         *(
             get(f"{_SETTINGS}/{name}", with_settings_layout(name, show))
             for name, (show, _) in _FORMS.items()

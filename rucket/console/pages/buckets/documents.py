@@ -135,15 +135,12 @@ EDITORS: Final = (
     ),
     DocumentEditor(
         "public-access",
-        Subresource(
-            "publicAccessBlock",
-            "PublicAccessBlockConfiguration",
-            "NoSuchPublicAccessBlockConfiguration",
-        ),
+        kinds.PUBLIC_ACCESS,
         "Prevents policies and ACLs from making this bucket public.",
         "<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>true</IgnorePublicAcls>"
         "<BlockPublicPolicy>true</BlockPublicPolicy>"
         "<RestrictPublicBuckets>true</RestrictPublicBuckets>",
+        has_form=True,
     ),
     DocumentEditor(
         "ownership",

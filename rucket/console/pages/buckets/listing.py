@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.console.access import load_access
 from rucket.console.api import ApiError
 from rucket.console.page import FormError
 from rucket.console.pages.buckets.frame import if_allowed, render_setting
@@ -18,7 +19,15 @@ if TYPE_CHECKING:
 
 _PAGE_SIZE: Final = 50
 _UNKNOWN: Final = dict.fromkeys(
-    ("object_count", "size_bytes", "versioning", "object_lock", "public")
+    (
+        "object_count",
+        "size_bytes",
+        "noncurrent_size_bytes",
+        "upload_count",
+        "versioning",
+        "object_lock",
+        "public",
+    )
 )
 
 
@@ -38,9 +47,21 @@ async def list_buckets(page: Page) -> Response:
                 raise
             listing, error = {"buckets": []}, denial
     marker = {"after": listing.get("next"), "token": listing.get("token")}
+    access = await load_access(page.api, all_buckets=True)
+    # These also include the buckets of other accounts, if the list of own buckets is complete.
+    is_complete = not any(marker.values()) and not page.query.keys() & marker
+    listed = {bucket["name"] for bucket in listing["buckets"]}
+    folders = [
+        each
+        for each in access.locations
+        if (each.is_restricted or (is_complete and each.bucket not in listed))
+        and search.lower() in f"{each.bucket}/{each.prefix}".lower()
+    ]
     return page.render(
         "buckets/results.html" if page.is_htmx else "buckets/list.html",
         buckets=listing["buckets"],
+        folders=folders,
+        may_create="s3:CreateBucket" not in access.denied,
         search=search,
         error=error,
         next_url=page.url("/buckets", search=search, **marker) if any(marker.values()) else "",
@@ -68,9 +89,11 @@ async def _list_through_s3(page: Page, prefix: str) -> dict[str, Any]:
 
 
 async def open_bucket(page: Page) -> Response:
-    """Opens a bucket by name, for example a bucket shared by another account."""
-    name = _valid_name((await page.form()).get("name", ""))
-    return page.redirect(page.url(f"/buckets/{name}/objects"))
+    """Opens a bucket or a folder by name, for example in a bucket that another account shares."""
+    path = (await page.form()).get("name", "").strip().removeprefix("s3://").lstrip("/")
+    name, _, folder = path.partition("/")
+    prefix = folder and folder.removesuffix("/") + "/"
+    return page.redirect(page.url(f"/buckets/{_valid_name(name)}/objects", prefix=prefix))
 
 
 async def create_bucket(page: Page) -> Response:

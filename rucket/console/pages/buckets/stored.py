@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
+from xml.etree.ElementTree import ParseError
 
 from rucket.console.api import ApiError, optional
+from rucket.console.confirmation import require_confirmation
 from rucket.console.page import FormError
+from rucket.console.pages.buckets.effects import confirmation_for
 from rucket.console.pages.buckets.xml_text import node
 from rucket.console.revisions import require_revision, revision_of
 
@@ -82,6 +85,7 @@ class StoredConfiguration:
 
     async def replace(self, page: Page, text: str) -> None:
         """Stores a new document, which the server validates."""
+        self._confirm(page, text)
         bucket, query = page.params["bucket"], {self.subresource.name: ""}
         try:
             await page.api.s3("PUT", bucket, query=query, headers=self.headers, body=text.encode())
@@ -96,9 +100,18 @@ class StoredConfiguration:
     async def remove(self, page: Page) -> None:
         """Removes the configuration."""
         if self.subresource.not_found_code:
+            self._confirm(page, "")
             await page.api.s3("DELETE", page.params["bucket"], query={self.subresource.name: ""})
         else:
             await self.replace(page, f"<{self.subresource.root}/>")
+
+    def _confirm(self, page: Page, text: str) -> None:
+        """Asks the user first if the new document would delete, publish or lock data."""
+        bucket, name = page.params["bucket"], self.subresource.name
+        try:
+            require_confirmation(page, confirmation_for(bucket, name, self.text, text))
+        except ParseError as error:
+            raise FormError(f"The configuration is not valid XML: {error}.") from error
 
 
 VERSIONING: Final = Subresource("versioning", "VersioningConfiguration")
@@ -110,6 +123,9 @@ LIFECYCLE: Final = Subresource(
 )
 CORS: Final = Subresource("cors", "CORSConfiguration", "NoSuchCORSConfiguration")
 NOTIFICATION: Final = Subresource("notification", "NotificationConfiguration")
+PUBLIC_ACCESS: Final = Subresource(
+    "publicAccessBlock", "PublicAccessBlockConfiguration", "NoSuchPublicAccessBlockConfiguration"
+)
 TAGGING: Final = Subresource("tagging", "Tagging", "NoSuchTagSet")
 POLICY: Final = Subresource("policy", "", "NoSuchBucketPolicy")
 ENCRYPTION: Final = Subresource(

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.console.pages.identity import (
     access_keys,
     accounts,
+    deletion,
     holders,
     listing,
     permissions,
@@ -32,7 +33,7 @@ def _shared_routes() -> Iterator[PageRoute]:
         (_LISTED, get, "", listing.show_list),
         ((USER, GROUP, POLICY), get, "/choices", listing.show_choices),
         (_HOLDERS, get, "/detail", holders.show_holder),
-        (_HOLDERS, post, "/delete", holders.delete_holder),
+        (_HOLDERS, post, "/delete", deletion.delete_holder),
         (_HOLDERS, post, "/attach", permissions.attach),
         (_HOLDERS, post, "/detach", permissions.detach),
         (_HOLDERS, get, "/inline", permissions.show_inline),
@@ -84,10 +85,24 @@ SECTION: Final = Section(
     ],
     navigation=[
         *(
-            NavItem(kind.plural, kind.path, icon=kind.icon, group="Identity", order=10 * number)
+            NavItem(
+                kind.plural,
+                kind.path,
+                icon=kind.icon,
+                group="Identity",
+                order=10 * number,
+                action=f"iam:List{kind.plural}",
+            )
             for number, kind in enumerate(_LISTED, start=1)
         ),
-        NavItem("Service keys", service_keys.PATH, icon="key-round", group="Identity", order=50),
+        NavItem(
+            "Service keys",
+            service_keys.PATH,
+            icon="key-round",
+            group="Identity",
+            order=50,
+            action="admin:ListServiceKeys",
+        ),
         NavItem(
             ACCOUNT.plural,
             ACCOUNT.path,
@@ -95,6 +110,7 @@ SECTION: Final = Section(
             group="Identity",
             order=60,
             for_operators=True,
+            action="admin:ListUsers",
         ),
     ],
 )

@@ -1,4 +1,4 @@
-"""Shows, creates and deletes users, groups and roles."""
+"""Shows, creates and edits users, groups and roles."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ async def create_user(page: Page) -> Response:
 async def set_user_status(page: Page) -> Response:
     """Disables or enables a user."""
     name, is_disabled = entity_name(page), page.query.get("disabled") != "false"
-    if is_disabled and _is_signed_in_as(page, name):
+    if is_disabled and is_signed_in_as(page, name):
         raise FormError("You cannot disable the user that you are signed in as.")
     if "/" in name:
         raise FormError("The URL is invalid. Return to the list of users and try again.")
@@ -125,7 +125,8 @@ async def set_user_status(page: Page) -> Response:
     return page.redirect(USER.url(page, name), toast=toast)
 
 
-def _is_signed_in_as(page: Page, name: str) -> bool:
+def is_signed_in_as(page: Page, name: str) -> bool:
+    """Returns whether the session belongs to the IAM user with this name."""
     return page.user.arn.lower().endswith(f"/{name.lower()}") and ":user/" in page.user.arn
 
 
@@ -174,47 +175,6 @@ async def save_role(page: Page) -> Response:
     if any(record.get(field, "") != value for field, value in settings.items()):
         await page.api.iam("UpdateRole", RoleName=name, **settings)
     return page.redirect(ROLE.url(page, name), toast="Saved the role.")
-
-
-async def delete_holder(kind: EntityKind, page: Page) -> Response:
-    """Deletes a user, group or role along with any dependent resources that block the deletion.
-
-    The deletion itself is attempted first, so that no dependent resources are removed if the
-    requester is not allowed to delete the entity.
-    """
-    name = entity_name(page)
-    if kind is USER and _is_signed_in_as(page, name):
-        raise FormError("You cannot delete the user that you are signed in as.")
-    try:
-        await page.api.iam(f"Delete{kind.title}", **kind.selector(name))
-    except ApiError as error:
-        if error.code != "DeleteConflict":
-            raise
-        await _remove_dependents(page, kind, name)
-        await page.api.iam(f"Delete{kind.title}", **kind.selector(name))
-    return page.redirect(page.url(kind.path), toast=f"Deleted the {kind.noun} {name}.")
-
-
-async def _remove_dependents(page: Page, kind: EntityKind, name: str) -> None:
-    """Removes an entity's access keys or group members, and then its policies.
-
-    The policies are removed last, because removing a Deny could otherwise give someone more access.
-    """
-    selector = kind.selector(name)
-    attached, inline = (
-        await attached_policies(page, kind, name),
-        await inline_policies(page, kind, name),
-    )
-    if kind is USER:
-        for key in await all_records(page, "ListAccessKeys", "AccessKeyMetadata", **selector):
-            await page.api.iam("DeleteAccessKey", AccessKeyId=key["AccessKeyId"], **selector)
-    elif kind is GROUP:
-        for member in await all_records(page, "GetGroup", "Users", **selector):
-            await page.api.iam("RemoveUserFromGroup", UserName=member["UserName"], **selector)
-    for policy in attached:
-        await page.api.iam(f"Detach{kind.title}Policy", PolicyArn=policy["PolicyArn"], **selector)
-    for policy_name in inline:
-        await page.api.iam(f"Delete{kind.title}Policy", PolicyName=policy_name, **selector)
 
 
 async def add_membership(kind: EntityKind, page: Page) -> Response:

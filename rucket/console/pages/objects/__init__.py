@@ -8,8 +8,10 @@ from rucket.console.pages.objects import (
     editing,
     reading,
     restoring,
+    restricted,
     searching,
     selections,
+    unfinished,
     uploads,
     versions,
 )
@@ -29,7 +31,7 @@ SECTION = Section(
         get(f"{_BASE}/download", reading.download),
         post(f"{_BASE}/share", reading.share),
         get(f"{_BASE}/zip", archives.download_folder),
-        get(f"{_BASE}/versions", versions.list_versions),
+        get(f"{_BASE}/versions", restricted.optional_panel(versions.list_versions, "the versions")),
         post(f"{_BASE}/restore", versions.restore),
         post(f"{_BASE}/undelete", versions.undelete),
         post(f"{_BASE}/tags", editing.save_tags),
@@ -49,6 +51,8 @@ SECTION = Section(
         post(f"{_BASE}/upload", uploads.start_upload),
         post(f"{_BASE}/upload/complete", uploads.complete_upload),
         delete(f"{_BASE}/upload", uploads.abort_upload),
+        get(f"{_BASE}/unfinished", unfinished.list_uploads),
+        post(f"{_BASE}/unfinished/abort", unfinished.abort),
     ],
     navigation=[],
 )

@@ -11,12 +11,14 @@ import re
 import stat
 import unicodedata
 from datetime import UTC, datetime
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from stream_zip import ZIP_AUTO, async_stream_zip
 
-from rucket.console.api import optional
-from rucket.console.downloads import untrusted_response
+from rucket.console.api import ApiError
+from rucket.console.downloads import stored_file_name, untrusted_response
+from rucket.console.formatting import to_datetime
 from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of, name_of
@@ -36,6 +38,13 @@ _CHUNK_BYTES: Final = 256 * 1024
 _READ_TIMEOUT_S: Final = 120
 _DIRECTORY_SEARCH_BYTES: Final = 128 * 1024
 _NOTICE: Final = b"\nThis archive is incomplete, because an object could not be read.\n"
+_SKIPPED_LIST: Final = "SKIPPED-OBJECTS.txt"
+_EXAMPLES_MAX: Final = 20
+_REFUSALS: Final = {
+    "AccessDenied": "You do not have permission to read it.",
+    "InvalidObjectState": "It is archived and must be restored first.",
+    "InvalidRequest": "It is encrypted with a key that only its client has (SSE-C).",
+}
 
 _FORBIDDEN: Final = re.compile(r'[\x00-\x1f\x7f\\:*?"<>|]|[. ](?=[. ]*\Z)')
 _DEVICE: Final = re.compile(r"(con|prn|aux|nul|com\d|lpt\d) *(\.|\Z)", re.IGNORECASE)
@@ -43,9 +52,19 @@ _SEGMENT_BYTES_MAX: Final = 240
 
 
 async def download_folder(page: Page) -> Response:
-    """Sends all current objects under a prefix."""
+    """Sends all current objects under a prefix, or offers to skip those that cannot be read."""
     location = ObjectLocation(page)
-    await _check_count(page, location)
+    count, unreadable_count, examples = await _survey(page, location)
+    if unreadable_count == count or (unreadable_count and not _may_skip(page)):
+        return page.render(
+            "objects/zip_refusals.html",
+            HTTPStatus.FORBIDDEN if unreadable_count == count else HTTPStatus.CONFLICT,
+            place=location,
+            count=count,
+            unreadable_count=unreadable_count,
+            examples=examples,
+            skipped_list=_SKIPPED_LIST,
+        )
     ended = asyncio.Event()
     chunks = aiter(async_stream_zip(_members(page, location, ended), _CHUNK_BYTES))
     first = await anext(chunks)  # A failure at the start can still be shown as an error page.
@@ -55,18 +74,30 @@ async def download_folder(page: Page) -> Response:
     )
 
 
-async def _check_count(page: Page, location: ObjectLocation) -> None:
-    count, token = 0, None
+def _may_skip(page: Page) -> bool:
+    return page.query.get("skip") == "1"
+
+
+async def _survey(page: Page, location: ObjectLocation) -> tuple[int, int, list[tuple[str, str]]]:
+    """Counts all objects and the unreadable objects, and gives the reasons for the first few.
+
+    Once a download has started, the browser can no longer show why it fails.
+    """
+    count, unreadable_count, token = 0, 0, None
+    examples: list[tuple[str, str]] = []
     while True:
-        query = {"x-rucket-usage": "", "prefix": location.prefix, "token": token}
+        query = {"x-rucket-usage": "unreadable", "prefix": location.prefix, "token": token}
         step = (await page.api.s3("GET", location.bucket, query=query)).json
         count, token = count + step["object_count"], step["next_token"]
+        unreadable_count += step.get("unreadable_count", 0)  # An older region omits these fields.
+        examples += [(each["key"], _REFUSALS[each["code"]]) for each in step.get("unreadable", ())]
         if count > OBJECTS_MAX:
             raise _too_large()
         if token is None:
             break
     if not count:
         raise FormError("This folder has no objects, so there is nothing to download.")
+    return count, unreadable_count, examples[:_EXAMPLES_MAX]
 
 
 def _too_large() -> FormError:
@@ -97,6 +128,7 @@ async def _members(
 ) -> AsyncIterator[AsyncMemberFile]:
     names, token, count = ArchivePaths(), None, 0
     start = len(folder_of(location.prefix))
+    skipped = bytearray()
     while True:
         listing = await list_objects(page, location.prefix, 1000, after=token)
         for entry in listing.entries:
@@ -105,7 +137,7 @@ async def _members(
             if ended.is_set():
                 return
             count += 1
-            if count > OBJECTS_MAX or names.size > _NAME_CHARACTERS_MAX:
+            if count > OBJECTS_MAX or names.size + len(skipped) > _NAME_CHARACTERS_MAX:
                 raise _too_large()
             path = entry.key[start:]
             modified = datetime.fromisoformat(entry.modified).astimezone(UTC)
@@ -115,14 +147,35 @@ async def _members(
                     mode = stat.S_IFDIR | 0o755
                     yield names.name_of(path), modified, mode, ZIP_AUTO(0, 0), _data_of(None)
                 continue
-            stream = await optional(page.api.open("GET", location.bucket, entry.key), "NoSuchKey")
-            if stream is not None:  # Otherwise the object was deleted after it was listed.
-                name = names.name_of(f"{path}_" if is_folder else path)
+            stream = await _open(page, entry.key, skipped)
+            if stream is not None:
+                name = names.name_of(
+                    stored_file_name(f"{path}_" if is_folder else path, stream.headers)
+                )
                 method = ZIP_AUTO(int(stream.headers["content-length"]), level=0)
                 yield name, modified, stat.S_IFREG | 0o644, method, _data_of(stream)
         token = listing.next_query.get("after")
         if token is None:
-            return
+            break
+    if skipped:
+        name, now = names.name_of(_SKIPPED_LIST), to_datetime(page.now_ms)
+        yield name, now, stat.S_IFREG | 0o644, ZIP_AUTO(len(skipped), 0), _once(bytes(skipped))
+
+
+async def _open(page: Page, key: str, skipped: bytearray) -> Stream | None:
+    """Opens an object. Returns None if it was deleted, or if it was added to `skipped`."""
+    try:
+        return await page.api.open("GET", page.params["bucket"], key)
+    except ApiError as error:
+        if error.code in _REFUSALS and _may_skip(page):
+            skipped += f"{ObjectLocation.label(key)}\t{_REFUSALS[error.code]}\n".encode()
+        elif error.code != "NoSuchKey":
+            raise
+        return None
+
+
+async def _once(data: bytes) -> AsyncIterator[bytes]:
+    yield data
 
 
 async def _data_of(stream: Stream | None) -> AsyncIterator[bytes]:

@@ -9,6 +9,7 @@ from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import versioning_of
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of
 from rucket.console.pages.objects.paging import SORTED_ENTRIES_MAX, read_page
+from rucket.console.pages.objects.restricted import show_unlistable
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -26,7 +27,7 @@ async def browse(page: Page) -> Response:
     except ApiError as error:
         if error.code != "AccessDenied":
             raise
-        return page.render("objects/denied.html", error.status, place=location, error=error)
+        return show_unlistable(page, error)
     # An empty object that has the folder's own key only marks the folder.
     entries = [
         entry for entry in shown.listing.entries if entry.size_bytes or entry.key != location.prefix

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from rucket.console.confirmation import Confirmation, require_confirmation
+from rucket.console.formatting import format_plural, to_datetime
 from rucket.console.page import FormError
 from rucket.console.pages.objects.locations import ObjectLocation
 from rucket.wire.xml.escaping import escape
@@ -25,6 +27,7 @@ CONTENT_HEADERS: Final = {
     "expires": "Expires",
     "x-amz-website-redirect-location": "Website redirect",
 }
+_DAYS_PER_YEAR: Final = 365.25
 _INPUT_FIELD_TRANSLATION: Final = str.maketrans("\0", "\ufffd", "\r\n")
 """Mimics an HTML input field, which replaces null characters and drops line breaks."""
 
@@ -78,11 +81,29 @@ async def save_retention(page: Page) -> Response:
             until = datetime.fromisoformat(form.get("until", "")).replace(tzinfo=UTC)
         except ValueError:
             raise FormError("Enter the date and time at which the retention ends.") from None
+        if mode.strip().upper() == "COMPLIANCE":
+            require_confirmation(page, _compliance_question(page, until))
         date = until.isoformat().replace("+00:00", "Z")
         content = f"<Mode>{escape(mode)}</Mode><RetainUntilDate>{date}</RetainUntilDate>"
     headers = {"x-amz-bypass-governance-retention": "true"} if form.get("bypass", "") else {}
     await _put(page, location, "retention", f"<Retention>{content}</Retention>", headers)
     return page.redirect(_origin(page, location), toast="The retention was saved.")
+
+
+def _compliance_question(page: Page, until: datetime) -> Confirmation:
+    """States the period as well as the date, so that a mistyped year stands out."""
+    days = (until - to_datetime(page.now_ms)) / timedelta(days=1)
+    if days <= 0:
+        raise FormError("The retention must end in the future. Enter a later date.")
+    if days >= 2 * _DAYS_PER_YEAR:
+        period = format_plural(round(days / _DAYS_PER_YEAR), "year")
+    else:
+        period = format_plural(round(days), "day") if days >= 1 else "less than a day"
+    text = (
+        f"This version cannot be deleted until {until:%Y-%m-%d %H:%M} UTC. Nobody can shorten or "
+        "remove a compliance retention, not even the root user."
+    )
+    return Confirmation(f"Lock this version for {period}?", text, "Lock version")
 
 
 async def save_legal_hold(page: Page) -> Response:

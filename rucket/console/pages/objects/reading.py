@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 from typing import TYPE_CHECKING, Final
 
-from rucket.console.downloads import untrusted_response
+from rucket.console.downloads import stored_file_name, untrusted_response
 from rucket.console.pages.objects.locations import ObjectLocation, media_type, name_of
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ async def download(page: Page) -> Response:
     )
     return untrusted_response(
         stream,
-        filename=name_of(location.key) or "download",
+        filename=stored_file_name(name_of(location.key) or "download", stream.headers),
         content_type=media_type(location.key, stream.headers.get("content-type", "")),
         inline=page.query.get("inline") == "1",
         status=stream.status,

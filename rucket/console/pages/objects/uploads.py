@@ -6,11 +6,14 @@ object only if the request has `replace=1`.
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.console.api import ApiError, optional
 from rucket.console.page import FormError
+from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.locations import ObjectLocation, media_type
 from rucket.wire.xml.escaping import escape
 
@@ -54,8 +57,11 @@ async def put_data(page: Page) -> Response:
 
 
 async def start_upload(page: Page) -> Response:
-    """Starts a multipart upload."""
+    """Starts a multipart upload, unless its completion would be refused as a conflict."""
     location = ObjectLocation(page)
+    if _condition(page) and await _is_known_to_exist(page, location):
+        message = "An object with this name already exists."
+        raise ApiError(HTTPStatus.PRECONDITION_FAILED, "PreconditionFailed", message)
     headers = {
         "x-amz-checksum-algorithm": "CRC32",
         "x-amz-checksum-type": "FULL_OBJECT",
@@ -64,6 +70,15 @@ async def start_upload(page: Page) -> Response:
     query = {"uploads": ""}
     reply = await page.api.s3("POST", location.bucket, location.key, query=query, headers=headers)
     return page.json_response({"upload": reply.xml.findtext("UploadId")})
+
+
+async def _is_known_to_exist(page: Page, location: ObjectLocation) -> bool:
+    """Checks for an object. A user who may neither list nor read it finds out on completion."""
+    listing = await optional(list_objects(page, location.key, 1, delimiter="/"), "AccessDenied")
+    if listing is not None:
+        return any(entry.key == location.key for entry in listing.entries)
+    request = page.api.s3("HEAD", location.bucket, location.key)
+    return await optional(request, "NotFound", "Forbidden", "BadRequest") is not None
 
 
 async def complete_upload(page: Page) -> Response:

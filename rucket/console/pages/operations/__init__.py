@@ -24,14 +24,22 @@ SECTION = Section(
         get("/buckets/{bucket}/size-history", history.show_bucket_size),
     ],
     navigation=[
-        NavItem(label, path, icon=icon, group="Operations", order=order, for_operators=True)
-        for order, (label, path, icon) in enumerate(
+        NavItem(
+            label,
+            path,
+            icon=icon,
+            group="Operations",
+            order=order,
+            for_operators=True,
+            action=action,
+        )
+        for order, (label, path, icon, action) in enumerate(
             [
-                ("Overview", "/operations", "gauge"),
-                ("Nodes", "/operations/nodes", "server"),
-                ("Problems", "/operations/problems", "triangle-alert"),
-                ("Metrics", "/operations/metrics", "chart-line"),
-                ("Jobs", "/operations/jobs", "list-checks"),
+                ("Overview", "/operations", "gauge", "admin:GetOverview"),
+                ("Nodes", "/operations/nodes", "server", "admin:GetOverview"),
+                ("Problems", "/operations/problems", "triangle-alert", "admin:ListProblems"),
+                ("Metrics", "/operations/metrics", "chart-line", "admin:GetHistory"),
+                ("Jobs", "/operations/jobs", "list-checks", "admin:ListJobs"),
             ]
         )
     ],

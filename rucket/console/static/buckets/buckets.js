@@ -35,20 +35,3 @@ Rucket.ready("[data-example]", (button) => {
     editor.focus();
   });
 });
-
-// Asks before saving a lifecycle rule that expires everything in the bucket.
-Rucket.ready("[data-lifecycle-prefix]", ({ form }) => {
-  const fields = form.elements;
-  Object.assign(form.dataset, { confirmTitle: "Expire all objects?", confirmLabel: "Save rule" });
-  const update = () => {
-    const hasFilter = ["prefix", "tags", "larger_than", "smaller_than"].some((name) => fields[name].value);
-    const days = fields.expire_days.value;
-    if (days && fields.enabled.checked && !hasFilter) {
-      form.setAttribute("hx-confirm", `This rule has no filter. Every object expires ${days} ${days === "1" ? "day" : "days"} after its upload, including existing objects.`);
-    } else {
-      form.removeAttribute("hx-confirm");
-    }
-  };
-  form.addEventListener("input", update);
-  update();
-});

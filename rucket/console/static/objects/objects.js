@@ -162,12 +162,9 @@
     });
   });
 
-  // Only a compliance retention needs a confirmation, because it is irreversible.
   Rucket.ready("[data-retention]", (form) => {
-    const question = form.getAttribute("hx-confirm");
     const update = () => {
       const mode = form.elements.mode.value;
-      form.setAttribute("hx-confirm", mode === "COMPLIANCE" ? question : "unset");
       form.elements.until.disabled = !mode;
       form.elements.until.required = true;
     };

@@ -159,8 +159,8 @@ Rucket.ready("#uploads", (panel) => {
 
   // If a response was lost, the retry finds the object that the first attempt has stored. A
   // multipart upload is not affected, because completing it again succeeds.
-  function conflictMessage({ wasInterrupted, id }) {
-    return wasInterrupted && !id
+  function conflictMessage({ wasInterrupted, file }) {
+    return wasInterrupted && file.size <= PART_BYTES_MIN
       ? "The upload was interrupted, and an object with this name now exists. It may be this file. Replace it to be sure."
       : "An object with this name already exists.";
   }
@@ -191,7 +191,7 @@ Rucket.ready("#uploads", (panel) => {
       if (uploads.has(upload)) run(upload);
     }
     scheduleRender();
-    if (isListingStale && !activeCount && !scanCount) {
+    if (isListingStale && !activeCount && !scanCount && document.getElementById("listing")) {
       isListingStale = false;
       htmx.ajax("get", location.href, { target: "#listing", select: "#listing", swap: "outerHTML" });
     }
@@ -210,7 +210,7 @@ Rucket.ready("#uploads", (panel) => {
   function discardParts(upload) {
     if (!upload.id) return;
     const options = { method: "DELETE", headers: Rucket.headers(), keepalive: true };
-    fetch(address(upload), options).catch(() => {}); // A lifecycle rule can remove the parts later.
+    fetch(address(upload), options).catch(() => {}); // The parts then appear under "Unfinished uploads".
     upload.id = null;
   }
 
@@ -218,7 +218,7 @@ Rucket.ready("#uploads", (panel) => {
     uploads.delete(upload);
     upload.row?.remove();
     if (upload.state === "active") upload.controller.abort();
-    else discardParts(upload);
+    discardParts(upload); // If the page is closing, nothing runs after this handler.
     scheduleRender();
   }
 
@@ -270,6 +270,7 @@ Rucket.ready("#uploads", (panel) => {
     const isBusy = counts.waiting + counts.active + scanCount > 0;
     const problems = counts.failed + counts.exists;
     panel.hidden = !uploads.size;
+    find("[data-busy-hint]").hidden = !isBusy;
     setText(find("h2"), isBusy ? "Uploading" : problems ? `${plural(problems)} not uploaded` : "Upload complete");
     setText(find("[data-summary]"), `${counts.done.toLocaleString("en-US")} of ${plural(uploads.size)}, ${Rucket.bytes(sent)} of ${Rucket.bytes(total)}`);
     setText(find("[data-all=cancel]"), isBusy ? "Cancel all" : "Close");
@@ -335,6 +336,16 @@ Rucket.ready("#uploads", (panel) => {
     }
   });
 
-  addEventListener("beforeunload", (event) => activeCount + scanCount && event.preventDefault());
+  // Leaving the page would end the uploads, so the user continues to browse in another tab.
+  function keepPage(element) {
+    if (!element || element.target || !(activeCount + scanCount)) return;
+    element.target = "_blank";
+    setTimeout(() => element.removeAttribute("target"));
+  }
+  document.addEventListener("click", ({ target }) => keepPage(target.closest("a[href]:not([href^='#'])")));
+  document.addEventListener("submit", ({ target }) => keepPage(target.closest("form[role=search]")));
+
+  const isUnfinished = () => scanCount || [...uploads].some(({ state }) => state !== "done");
+  addEventListener("beforeunload", (event) => isUnfinished() && event.preventDefault());
   addEventListener("pagehide", () => [...uploads].forEach(cancel));
 });

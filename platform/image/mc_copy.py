@@ -97,7 +97,8 @@ def _expand(
     elif not (source.is_dir() if isinstance(source, Path) else not (name and source.key)):
         yield source, name
     elif isinstance(source, Path) and is_recursive:
-        yield from _files(source, "" if name in ("", ".", "..") else f"{name}/")
+        name = source.resolve().name if name in (".", "..") else name
+        yield from _files(source, name and f"{name}/")
     else:
         raise McError(f"{text} is a folder. Pass --recursive to copy it")
 

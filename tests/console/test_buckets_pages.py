@@ -268,6 +268,7 @@ def test_a_document_starts_from_its_example_and_is_saved_back_unchanged(
     for name in (bucket, other):
         s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
     editor = next(each for each in EDITORS if each.setting == setting)
+    path += "/xml" if editor.has_form else ""
     if editor.example:
         example = html.unescape(re.search('data-example="([^"]*)"', console.get(path).text)[1])
         Form(console, path).save(document=example.replace("destination-bucket", other))

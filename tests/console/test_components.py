@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket.console import formatting
+from rucket.console.access import UserAccess
 from rucket.console.api import ApiError
 from rucket.console.site import Templates
 
@@ -30,7 +31,7 @@ CALLS = [
 @pytest.fixture(scope="module")
 def render():
     templates = Templates()
-    page = SimpleNamespace(url=lambda path: path)
+    page = SimpleNamespace(url=lambda path: path, access=UserAccess())
     context = {"x": MARKUP, "error": ApiError(403, MARKUP, MARKUP, request_id=MARKUP)}
     return lambda text: templates.render(page, templates._environment.from_string(text), context)
 

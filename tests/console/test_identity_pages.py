@@ -45,7 +45,7 @@ def test_a_user_is_created_given_permissions_and_deleted_with_them(
     assert secret not in console.get(path).text
     assert "already exists" in Form(console, "/identity/users").error(name=name)
     user = sign_in(key_id, secret)
-    assert "No buckets yet" in text_of(user.get("/buckets"))
+    assert "no access to any bucket" in text_of(user.get("/buckets"))
 
     Form(console, "/identity/groups").save(name=group)
     Form(console, _detail("groups", group), "/attach").save(choice=_READ_ONLY)

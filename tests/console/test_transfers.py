@@ -76,7 +76,7 @@ def test_sizes_include_previous_versions(console, console_server, s3, bucket):
     for size in (2048, 1024):
         s3.put_object(Bucket=bucket, Key="a", Body=bytes(size))
 
-    assert "3 KiB 2 KiB in previous versions" in text_of(console.get(f"/buckets?search={bucket}"))
+    assert "3 KiB 1 KiB current" in text_of(console.get(f"/buckets?search={bucket}"))
     assert re.search(r"(?m)^rucket_storage_noncurrent_bytes [1-9]", console_server.metrics())
 
 

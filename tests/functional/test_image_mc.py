@@ -45,7 +45,7 @@ def test_mistakes_fail_with_their_cause(mc, store, tmp_path):
     for line, cause in {
         f"alias set t http://127.0.0.1:{free_ports(1)[0]} key hidden-secret": "unreachable",
         f"alias set t {store.endpoint} {ROOT.access_key} hidden-secret": "SignatureDoesNotMatch",
-        "mb s/odd": "BucketAlreadyOwnedByYou",
+        "mb --with-lock s/odd": "BucketAlreadyOwnedByYou",
         "mb typo/bucket": "alias typo is unknown",
         "anonymous set everyone s/odd": "not an access level",
         "cp seed s/odd": "--recursive",

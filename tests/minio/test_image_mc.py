@@ -21,6 +21,7 @@ _SCRIPT = """
     cp -r ./seed/. s/BUCKET/r3/
     cp -r seed/a.txt seed/sub s/BUCKET/r4/
     cp -r seed/a.txt s/BUCKET/r5
+    cp -r . s/BUCKET/r9/
     cp -r ROOT/seed s/BUCKET/r6/
     cp -r ROOT/seed/ s/BUCKET/r7/
     cp seed s/BUCKET
@@ -62,6 +63,7 @@ def _facts(s3, directory, bucket):
 
 
 def test_each_command_has_the_same_effect(mc, rucket):
+    mc.directory /= "work"
     directory, s3 = mc.directory, boto_client(rucket, "s3", ROOT)
     (directory / "seed/sub").mkdir(parents=True)
     for name in ("a.txt", "sub/b.json"):

@@ -14,6 +14,7 @@ from rucket.console.api import parse_xml
 from rucket.console.confirmation import Confirmation
 from rucket.console.formatting import format_plural
 from rucket.model.errors import MalformedPolicy
+from rucket.policy.actions import OBJECT_ACTIONS
 from rucket.policy.bucket_policy import Effect, check_policy, read_policy, read_statements
 
 if TYPE_CHECKING:
@@ -45,7 +46,7 @@ _PERMISSIONS: Final = {
 _VERBS: Final = {
     "s3:GetObject": "download objects",
     "s3:ListBucket": "list objects",
-    "s3:PutObject": "upload and overwrite objects",
+    "s3:PutObject": "write objects",
     "s3:DeleteObject": "delete objects",
 }
 
@@ -68,7 +69,7 @@ def _ask(title: str, effects: list[str], label: str) -> Confirmation | None:
     shown = effects[:_EFFECTS_SHOWN_MAX]
     if hidden_count := len(effects) - len(shown):
         shown.append(f"The change has {format_plural(hidden_count, 'more effect')} of this kind.")
-    return Confirmation(title, "\n".join(shown), label) if effects else None
+    return Confirmation(title, "\n\n".join(shown), label) if effects else None
 
 
 def _added(old: Iterable[str], new: Iterable[str]) -> list[str]:
@@ -156,6 +157,10 @@ def _public_statements(document: bytes) -> Iterator[tuple[Effect, object, str]]:
         resources = resources.replace("arn:aws:s3:::", "")
         scope = f"everything except {resources}" if statement.excludes_resources else resources
         actions = statement.effective_actions
+        if not statement.excludes_resources and all(
+            "/" in each.prefix for each in statement.resources
+        ):
+            actions &= OBJECT_ACTIONS
         content = actions, item.get("Condition")
         if statement.is_public:
             verbs = [verb for action, verb in _VERBS.items() if action in actions]
@@ -163,8 +168,9 @@ def _public_statements(document: bytes) -> Iterator[tuple[Effect, object, str]]:
                 verbs.append(
                     f"use {len(others)} other actions" if others[1:] else f"use {others[0]}"
                 )
+            listed = " and ".join(filter(None, (", ".join(verbs[:-1]), *verbs[-1:])))
             condition = " if the policy's conditions hold" if statement.conditions else ""
-            text = f"{_PUBLIC_GROUPS['AllUsers']} can {', '.join(verbs)} in {scope}{condition}."
+            text = f"{_PUBLIC_GROUPS['AllUsers']} can {listed} in {scope}{condition}."
             yield Effect.ALLOW, content, text
         elif statement.effect is Effect.DENY and (
             statement.principals.is_wildcard or statement.excludes_principals

@@ -81,6 +81,14 @@ groups:
       summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
       description: A failed device is read-only. Objects on a lost device are available only if other nodes store them.
       runbook: docs/guides/devices.md#when-a-device-fails
+  - alert: RucketDevicesUnprotected
+    expr: rucket_storage_unprotected_devices > 1
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.node }} in region {{ $labels.region }} does not survive a disk failure
+      description: Objects are spread over {{ $value }} directories without parity, unlike on MinIO. If one disk fails, its objects are lost. The first directory also holds all metadata.
+      runbook: docs/guides/devices.md#one-node-per-disk
   - alert: RucketDeviceHanging
     expr: rucket_storage_device_hanging > 0
     for: 1m

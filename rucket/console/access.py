@@ -35,7 +35,7 @@ _SETTING_ACTIONS: Final = {
 _BUCKET_ACTIONS: Final = (
     *_SETTING_ACTIONS.values(),
     *("s3:ListBucketVersions", "s3:ListBucketMultipartUploads"),
-    *("s3:PutObject", "s3:DeleteObject"),
+    *("s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"),
 )
 
 

@@ -39,7 +39,7 @@ def test_every_way_into_the_bucket_ends_in_the_users_folder(sign_in, iam, s3, bu
         user.post("/open-bucket", data={"name": f"s3://{bucket}/home/{name}"}),
     ):
         assert "notes.txt" in text_of(response)
-        assert "/settings" not in response.text
+        assert not re.search("/settings|/rewind|/empty|deleted=1", response.text)
     assert user.get(f"{base}?prefix=home/other/").status_code == 403
     assert 'data-open="new-bucket"' not in user.get("/buckets").text
     for panel in ("details", "versions"):

@@ -25,6 +25,20 @@ def tip_of(entry: LogEntry) -> Tip:
     return Tip(entry.sequence_number, entry.hlc, zlib.crc32(entry.payload))
 
 
+def commands_after(raft_log: RaftLog, entry: Entry, last: int, last_hlc: int) -> list[LogEntry]:
+    """Returns the commands of a Raft entry that follow the command with the number `last`."""
+    batch_hlc, payloads = decode_batch(entry.command)
+    stored_count = last - raft_log.sequence_number_at(entry.index - 1)
+    if stored_count < 0:
+        detail = f"{-stored_count} commands before Raft log entry {entry.index} are missing"
+        raise CorruptionError("the write-ahead log", detail)
+    first, first_hlc = last + 1, max(batch_hlc, last_hlc + 1)
+    return [
+        LogEntry(first + position, first_hlc + position, payload)
+        for position, payload in enumerate(payloads[stored_count:])
+    ]
+
+
 class CommittedCommands:
     """The WAL and its last command.
 
@@ -70,16 +84,7 @@ class CommittedCommands:
         Raises:
             CorruptionError: The WAL lacks earlier commands.
         """
-        batch_hlc, payloads = decode_batch(entry.command)
-        stored_count = self.last - raft_log.sequence_number_at(entry.index - 1)
-        if stored_count < 0:
-            detail = f"{-stored_count} commands before Raft log entry {entry.index} are missing"
-            raise CorruptionError("the write-ahead log", detail)
-        first, first_hlc = self.last + 1, max(batch_hlc, self.last_hlc + 1)
-        return [
-            LogEntry(first + position, first_hlc + position, payload)
-            for position, payload in enumerate(payloads[stored_count:])
-        ]
+        return commands_after(raft_log, entry, self.last, self.last_hlc)
 
     def catch_up(self, raft_log: RaftLog, last_index: int) -> None:
         """Copies any missing commands from the Raft log to the WAL, for example after a power loss.

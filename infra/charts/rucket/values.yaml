@@ -81,6 +81,11 @@ tracing:
   sampleRatio: 0.01 # the fraction to sample of requests that arrive without a trace context
   existingSecret: "" # `headers` for the collector: ["authorization: Bearer …"]
 
+# Metadata in PostgreSQL instead of on the pods. See docs/guides/database.md.
+database:
+  url: "" # without a password, such as postgresql://rucket@db/rucket?sslrootcert=/database/ca.crt
+  existingSecret: "" # mounted at /database, with the key `password` and optionally `ca.crt`
+
 # Encryption at rest. See docs/guides/encryption.md.
 encryption:
   existingSecret: "" # keys: master_key and, after a key rotation, previous_keys: ["…"]

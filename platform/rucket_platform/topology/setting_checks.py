@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 REGION_WIDE_SETTINGS = {
     "auth": ("issuers", "sealing_key"),
     "cluster": ("copies", "fragments", "out_after_s", "placement", "repair_fill_max"),
+    "database": ("url",),
     "notifications": ("amqp", "kafka", "webhook"),
     # The endpoint sends PROXY protocol headers to all nodes of a region or to none.
     "server": ("admin_networks", "proxy_networks"),
@@ -25,6 +27,8 @@ REGION_WIDE_SETTINGS = {
 
 A node may not override the encryption keys either.
 """
+
+_URL_WITH_PASSWORD = re.compile(r"^\w+://[^/?@:]*:[^?]*@|password=")
 
 
 def settings_in(region: Region, path: str) -> Iterator[tuple[str, str, str, SettingValue]]:
@@ -45,6 +49,10 @@ def check_settings(region: Region, path: str) -> None:
                 field_path,
                 "this setting is controlled by the stack's top-level `tls` field. Configure TLS "
                 "there.",
+            )
+        if (section, key) == ("database", "url") and _URL_WITH_PASSWORD.search(str(value)):
+            raise TopologyError(
+                field_path, "the URL must not contain a password. Set password_file instead."
             )
         if key.endswith("_file") or (section, key) == ("backup", "target"):
             check_path(str(value), field_path)

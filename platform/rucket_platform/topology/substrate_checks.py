@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rucket_platform.topology.model import SettingValue, Topology
 
-_PATHS = (("storage", "devices"), ("storage.encryption", "key_file"))
+_PATHS = (("storage", "devices"), ("storage.encryption", "key_file"), ("database", "password_file"))
 _SECRET_URL_SECTIONS = ("audit", "events")
 
 

@@ -130,6 +130,19 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $_ := set $settings "backup" $backup -}}
 {{- end -}}
 {{- end -}}
+{{- with .Values.database }}
+{{- if or .url .existingSecret -}}
+{{- $database := dict "url" (required "database.url is missing. Set it, or remove database.existingSecret" .url) -}}
+{{- if regexMatch "^[a-z]+://[^/?@:]*:[^?]*@|password=" .url -}}
+{{- fail "database.url contains a password, which would be readable in a ConfigMap. Use database.existingSecret" -}}
+{{- end -}}
+{{- if eq (int $.Values.replicaCount) 1 -}}
+{{- fail "database.url needs a cluster. Set replicaCount to 3 or more" -}}
+{{- end -}}
+{{- if .existingSecret }}{{ $_ := set $database "password_file" "/database/password" }}{{ end -}}
+{{- $_ := set $settings "database" $database -}}
+{{- end -}}
+{{- end -}}
 {{- with .Values.tracing }}
 {{- if .url -}}
 {{- $_ := set $settings "tracing" (dict "url" .url "sample_ratio" .sampleRatio) -}}

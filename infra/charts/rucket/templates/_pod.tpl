@@ -140,6 +140,9 @@ spec:
         {{- if .Values.tls.existingSecret }}
         - {name: tls, mountPath: /tls}
         {{- end }}
+        {{- if (.Values.database).existingSecret }}
+        - {name: metadata-database, mountPath: /database, readOnly: true}
+        {{- end }}
         {{- if (.Values.backup).existingClaim }}
         - {name: backup, mountPath: {{ .Values.backup.target | quote }}}
         {{- end }}
@@ -164,6 +167,9 @@ spec:
     {{- end }}
     {{- with .Values.tls.existingSecret }}
     - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+    {{- end }}
+    {{- with (.Values.database).existingSecret }}
+    - {name: metadata-database, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
     {{- end }}
     {{- with (.Values.backup).existingClaim }}
     {{- if not (hasPrefix "/" $.Values.backup.target) }}

@@ -19,7 +19,7 @@ from tests.support.server import free_ports
 
 PASSWORD = "password of the test database"
 
-_ACCOUNT = {"user": "nobody", "group": "nogroup"} if os.geteuid() == 0 else {}
+ACCOUNT = {"user": "nobody", "group": "nogroup"} if os.geteuid() == 0 else {}
 """PostgreSQL refuses to run as root."""
 
 
@@ -54,8 +54,8 @@ class Postgres:
         self.password_file.write_text(PASSWORD + "\n")
         write_certificate(self.directory, "127.0.0.1")
         (self.directory / "key.pem").chmod(0o600)
-        for path in (self.directory, *self.directory.iterdir()) if _ACCOUNT else ():
-            shutil.chown(path, **_ACCOUNT)
+        for path in (self.directory, *self.directory.iterdir()) if ACCOUNT else ():
+            shutil.chown(path, **ACCOUNT)
         options = "--no-sync --no-locale -E UTF8 -U postgres -A scram-sha-256 --pwfile password"
         assert self._spawn("initdb", *options.split()).wait() == 0, self._log()
         with (self.data / "postgresql.conf").open("a") as file:
@@ -68,7 +68,7 @@ class Postgres:
     def _spawn(self, name, *arguments):
         with (self.directory / "log").open("ab") as log:
             command = [program(name), "-D", self.data, *arguments]
-            return subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log, **_ACCOUNT)
+            return subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log, **ACCOUNT)
 
     def _log(self):
         return (self.directory / "log").read_text()

@@ -64,6 +64,7 @@ nav:
           - guides/deploy-kubernetes.md
           - guides/deploy-aws.md
           - guides/cluster.md
+          - guides/database.md
           - guides/regions.md
           - guides/sizing.md
           - guides/devices.md

@@ -29,6 +29,7 @@ _COMMANDS: Final = {
     "login": "rucket.cli.login",
     "admin": "rucket.cli.admin.commands",
     "cluster": "rucket.cli.cluster",
+    "database": "rucket.cli.database",
     "geo": "rucket.cli.geo",
     "verify": "rucket.cli.verify",
     "inspect": "rucket.cli.inspection.commands",
@@ -45,7 +46,17 @@ Modules are loaded on demand, because loading all of them takes as long as runni
 """
 
 _LINUX_COMMANDS: Final = frozenset(
-    {"serve", "server", "verify", "inspect", "backup", "restore", "rebuild-index", "repair"}
+    {
+        "serve",
+        "server",
+        "verify",
+        "inspect",
+        "backup",
+        "restore",
+        "rebuild-index",
+        "repair",
+        "database",
+    }
 )
 
 _EXIT_OPERATING_ERROR: Final = 1

@@ -56,7 +56,7 @@ def check_database(database: Database, owner: bytes, bound: Mark | None) -> Head
     """
     head = database.check()
     if head is not None:
-        _require_owner(head, owner)
+        require_owner(head, owner)
         require_active(head, (bound or head.mark).cluster_id)
     elif bound is not None:
         raise ConfigurationError(
@@ -79,12 +79,13 @@ def join_database(database: Database, owner: bytes, random: Random, *, has_blobs
             "blobs would be deleted. Correct the URL, or use empty devices"
         )
     head = head or database.create(random.token_bytes(ID_SIZE_BYTES), owner, Status.ACTIVE)
-    _require_owner(head, owner)
+    require_owner(head, owner)
     require_active(head, head.mark.cluster_id)
     return head.mark
 
 
-def _require_owner(head: Head, owner: bytes) -> None:
+def require_owner(head: Head, owner: bytes) -> None:
+    """Raises ConfigurationError if a cluster with another secret created the tables."""
     if head.owner != owner:
         raise ConfigurationError(
             "the tables at database.url belong to another cluster, which has a different "

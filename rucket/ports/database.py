@@ -196,8 +196,14 @@ class Database(DatabaseReader, Protocol):
         """Renews the lease if the term is current. An empty `writer` releases the lease."""
         ...
 
-    def append(self, fence: Mark, batch: Batch, rows: Mapping[bytes, StoredRow | None]) -> bool:
-        """Durably stores a batch and its rows if the database is active and exactly at `fence`.
+    def append(
+        self,
+        fence: Mark,
+        batch: Batch,
+        rows: Mapping[bytes, StoredRow | None],
+        status: Status = Status.ACTIVE,
+    ) -> bool:
+        """Durably stores a batch and its rows if the database has `status` and is at `fence`.
 
         A row of None is deleted.
         """

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.rows import REBALANCE_PAUSED
+from rucket.state.rows import REBALANCE_PAUSED, ordered
 from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
@@ -53,6 +53,11 @@ def read_job_controls(snapshot: Snapshot) -> JobControls:
         if key.startswith(_START)
     }
     return JobControls(frozenset(paused), starts)
+
+
+def paused_key(name: str) -> bytes:
+    """Returns the key of the row that `pause_job` writes."""
+    return ordered(JOBS_STREAM) + _PAUSED + name.encode()
 
 
 def pause_job(commit_id: bytes, name: str, *, is_paused: bool) -> NoteStream:

@@ -139,8 +139,9 @@ class MemoryDatabase(Database):
         renewals = self.head.renewals + 1
         return self._update(is_held, renewals=renewals, writer=writer, is_yielding=is_yielding)
 
-    def append(self, fence, batch, rows):
-        if not self.passes_fence(fence):
+    def append(self, fence, batch, rows, status=Status.ACTIVE):
+        is_exact = (self.head.mark, self.head.status) == (fence, status)
+        if not (self.passes_fence(fence) if status is Status.ACTIVE else is_exact):
             return False
         self.on_append(batch)
         head = self.head

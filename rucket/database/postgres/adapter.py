@@ -234,10 +234,16 @@ class PostgresDatabase(_Rows, Database):
         return self._update(statements.RENEW, term_id, writer.encode(), is_yielding.to_bytes())
 
     @override
-    def append(self, fence: Mark, batch: Batch, rows: Mapping[bytes, StoredRow | None]) -> bool:
+    def append(
+        self,
+        fence: Mark,
+        batch: Batch,
+        rows: Mapping[bytes, StoredRow | None],
+        status: Status = Status.ACTIVE,
+    ) -> bool:
         size = bigint(len(batch.entries) + len(batch.changes))
         logged = bigint(batch.first), bigint(batch.last), batch.entries, batch.changes, size
-        return self._write_rows(statements.APPEND, rows, *_fence(fence), *logged)
+        return self._write_rows(statements.APPEND, rows, *_fence(fence), *logged, status.encode())
 
     @override
     def load(self, cluster_id: bytes, rows: Mapping[bytes, StoredRow | None]) -> bool:

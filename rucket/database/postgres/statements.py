@@ -177,7 +177,7 @@ SELECT 1 FROM fence
 _APPEND: Final = b"""
 fence AS (
     UPDATE rucket_head SET applied = $9::bigint, log_bytes = log_bytes + $12::bigint
-    WHERE id = 1 AND status = 'active' AND cluster_id = $5::bytea AND term_id = $6::bytea
+    WHERE id = 1 AND status = $13::text AND cluster_id = $5::bytea AND term_id = $6::bytea
         AND applied = $7::bigint
     RETURNING log_bytes
 ),

@@ -1,0 +1,290 @@
+"""`rucket database` and cluster backups, with real servers and PostgreSQL."""
+
+import itertools
+import os
+import random
+import shutil
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+
+import pytest
+
+from rucket.cli.database import offline_tasks
+from rucket.config.sources import load_settings
+from rucket.daemon.wiring.database import connect, owner_of
+from rucket.database.postgres.statements import TABLES
+from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import CorruptionError
+from rucket.ports.database import Status
+from rucket.recovery.database.contents import database_rows, index_rows
+from rucket.recovery.database.move_in import move_in
+from rucket.recovery.database.move_out import move_out
+from rucket.recovery.database.stopped_node import StoppedNode
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
+from rucket.state.job_controls import read_job_controls
+from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
+from tests.support.cluster import NAMES, Cluster, blob_files_of
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.postgres import DatabaseCluster, Postgres, allow_database
+from tests.support.toml_text import to_toml
+
+SIZES = (10, 20_000, 300_000)
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    with Postgres() as server:
+        yield server
+
+
+@pytest.fixture
+def user(postgres, monkeypatch):
+    allow_database(monkeypatch)
+    return postgres.new_user()
+
+
+@contextmanager
+def running(cluster):
+    """Yields a client. The servers are killed, so their last writes may be only in the Raft log."""
+    with ExitStack() as stack:
+        cluster.start(stack)
+        for server in cluster.servers.values():
+            with closing(SqliteIndexReader(str(server.data_dir / "index/index.db"))) as index:
+                wait_until(lambda: index.read(cluster_version) == NEWEST_CLUSTER_VERSION)
+        yield cluster.client("one")
+
+
+def write(s3, bucket):
+    s3.create_bucket(Bucket=bucket)
+    for size in SIZES:
+        s3.put_object(Bucket=bucket, Key=str(size), Body=random.Random(bucket).randbytes(size))
+
+
+def check(cluster, *buckets):
+    for name, bucket, size in itertools.product(NAMES, buckets, SIZES):
+        body = cluster.client(name).get_object(Bucket=bucket, Key=str(size))["Body"].read()
+        assert body == random.Random(bucket).randbytes(size)
+
+
+def configure(cluster, database):
+    for server in cluster.servers.values():
+        server.config["database"] = database
+        server.config_path.write_text(to_toml(server.config))
+
+
+def run(cluster, name, *words):
+    done = run_rucket(*words, "-c", str(cluster.servers[name].config_path))
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def test_metadata_moves_in_and_out_although_a_node_is_outdated(postgres, user, tmp_path):
+    cluster = Cluster(tmp_path)
+    with running(cluster) as s3:
+        write(s3, "first")
+        cluster.client("three").head_bucket(Bucket="first")
+        cluster.servers["three"].stop()
+        write(s3, "missed")
+    configure(cluster, postgres.settings(user))
+
+    outputs = [run(cluster, name, "database", "move-in", "--yes") for name in NAMES]
+
+    assert all("NOT finished" in output for output in outputs)
+    assert "is finished" in run(cluster, outputs[-1].split()[-1], "database", "move-in", "--yes")
+    with running(cluster) as s3:
+        check(cluster, "first", "missed")
+        write(s3, "second")
+    for name in reversed(NAMES):
+        run(cluster, name, "database", "move-out", "--yes")
+    configure(cluster, {})
+    with running(cluster) as s3:
+        write(s3, "third")
+        check(cluster, "first", "missed", "second", "third")
+
+
+class InterruptionError(BaseException):
+    pass
+
+
+class Interrupting:
+    """Raises after a chosen call that changes the database or a directory."""
+
+    CHANGES = ("create", "load", "append", "replace_head", "begin_term", "rename", "remove")
+
+    def __init__(self, target, is_due):
+        self._target, self._is_due = target, is_due
+
+    def __getattr__(self, name):
+        def call(*arguments, **options):
+            result = getattr(self._target, name)(*arguments, **options)
+            if name in self.CHANGES and self._is_due():
+                raise InterruptionError
+            return result
+
+        return call
+
+
+@contextmanager
+def stopped_nodes(cluster, is_due=bool):
+    settings = load_settings(cluster.servers["one"].config_path, {})
+    with closing(connect(settings)) as database, offline_tasks() as tasks:
+        yield [
+            StoppedNode(
+                name,
+                DataDirectory(str(server.data_dir), Interrupting(OsDisk(), is_due)),
+                Interrupting(database, is_due),
+                owner_of(settings),
+                partial(SqliteIndex, disk=OsDisk()),
+                tasks,
+                SystemClock(),
+                SystemRandom(),
+                lambda *_: None,
+            )
+            for name, server in cluster.servers.items()
+        ]
+
+
+def copy_directory(source, target):
+    def copy(old, new):
+        """Links the large files, which a move never changes."""
+        (shutil.copy if "index.db" in old else os.link)(old, new)
+
+    shutil.copytree(source, target, copy_function=copy)
+
+
+def interrupt_at_every_step(cluster, action, restore, inspect):
+    """Repeats a move from the same state, and returns what `inspect` finds after each run."""
+    for server in cluster.servers.values():
+        shutil.rmtree(server.data_dir / "run")
+        copy_directory(server.data_dir, server.directory / action.__name__)
+    results = []
+    for step in itertools.count():
+        restore()
+        for server in cluster.servers.values():
+            shutil.rmtree(server.data_dir)
+            copy_directory(server.directory / action.__name__, server.data_dir)
+        calls = itertools.count(-step)
+        with stopped_nodes(cluster, lambda calls=calls: next(calls) == 0) as nodes:
+            for node in nodes * 2:
+                with suppress(InterruptionError):
+                    action(node, is_confirmed=True)
+                    continue
+                action(node, is_confirmed=True)
+            results.append(inspect(nodes[0]))
+        if next(calls) <= 0:
+            break
+    assert len(results) > 10
+    return results
+
+
+def back_up_tables(postgres, user):
+    """Returns a function that turns the database back to its present state."""
+    copies = "".join(f"CREATE TABLE old_{name} AS TABLE {name};" for name in TABLES)
+    postgres.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {copies} COMMIT", user)
+    script = "".join(f"DELETE FROM {name}; INSERT INTO {name} TABLE old_{name};" for name in TABLES)
+    return partial(postgres.execute, script, user)
+
+
+def rows_in_database(node):
+    head = node.database.check()
+    assert head.status is Status.ACTIVE
+    return list(database_rows(node.database, head.mark))
+
+
+def rows_on_node(node):
+    with closing(node.open_index(node.directory.index)) as index:
+        return index.read(lambda snapshot: list(index_rows(snapshot)))
+
+
+@pytest.mark.slow
+def test_a_move_can_be_interrupted_at_every_step(postgres, user, tmp_path):
+    cluster = Cluster(tmp_path)
+    with running(cluster) as s3:
+        write(s3, "first")
+    configure(cluster, postgres.settings(user))
+    drop = partial(postgres.execute, f"DROP TABLE IF EXISTS {', '.join(TABLES)}", user)
+
+    results = interrupt_at_every_step(cluster, move_in, drop, rows_in_database)
+
+    assert all(rows == results[-1] for rows in results)
+    with running(cluster):
+        check(cluster, "first")
+    with stopped_nodes(cluster) as nodes:
+        expected = rows_in_database(nodes[0])
+
+    results = interrupt_at_every_step(
+        cluster, move_out, back_up_tables(postgres, user), rows_on_node
+    )
+
+    assert all(rows == expected for rows in results)
+
+
+@pytest.mark.slow
+def test_a_wrong_copy_is_never_activated_and_can_be_cancelled(postgres, user, tmp_path):
+    cluster = Cluster(tmp_path)
+    with running(cluster) as s3:
+        write(s3, "first")
+    configure(cluster, postgres.settings(user))
+    with stopped_nodes(cluster) as nodes:
+        for node in nodes:
+            load = node.database.load
+            node.database.load = lambda cluster_id, rows, load=load: load(
+                cluster_id, dict([rows.popitem()])
+            )
+
+        with pytest.raises(CorruptionError, match="differs from the original"):
+            [move_in(node, is_confirmed=True) for node in nodes * 2]
+
+        assert nodes[0].database.check().status is Status.LOADING
+    for name in NAMES:
+        assert "cancelled" in run(cluster, name, "database", "move-out", "--yes")
+    configure(cluster, {})
+    with running(cluster):
+        check(cluster, "first")
+
+
+@pytest.mark.slow
+def test_the_runbook_recovers_from_a_rollback_and_keeps_all_blobs(postgres, user, tmp_path):
+    cluster = DatabaseCluster(tmp_path, postgres.settings(user))
+    servers = cluster.servers.values()
+    with running(cluster) as s3:
+        write(s3, "kept")
+        roll_back = back_up_tables(postgres, user)
+        write(s3, "lost")
+        cluster.await_stored("one", "lost", str(SIZES[-1]))
+        blobs = [path for server in servers for path in blob_files_of(server, SIZES[-1])]
+        roll_back()
+        wait_until(lambda: all(server.returncode for server in servers), "all nodes stop")
+
+    for name in NAMES:
+        assert "accepts" in run(cluster, name, "database", "recover", "--yes")
+
+    assert "contains everything" in run(cluster, "one", "database", "recover", "--yes")
+    with running(cluster) as s3:
+        assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == ["kept"]
+        write(s3, "later")
+        check(cluster, "kept", "later")
+    assert blobs
+    assert all(path.exists() for path in blobs)
+    for server in servers:
+        with closing(SqliteIndex(str(server.data_dir / "index/index.db"), OsDisk())) as index:
+            assert {"orphans", "garbage"} <= index.read(read_job_controls).paused
+
+
+@pytest.mark.slow
+def test_cluster_backups_restore_into_either_mode(postgres, user, tmp_path):
+    first, last = Cluster(tmp_path / "first"), Cluster(tmp_path / "last")
+    middle = DatabaseCluster(tmp_path / "middle", postgres.settings(user))
+    with running(first) as s3:
+        write(s3, "first")
+        run(first, "one", "backup", str(tmp_path / "embedded"))
+    with running(middle) as s3:
+        run(middle, "one", "restore", str(tmp_path / "embedded"))
+        write(s3, "second")
+        run(middle, "two", "backup", str(tmp_path / "database"))
+    with running(last):
+        run(last, "one", "restore", str(tmp_path / "database"))
+        check(last, "first", "second")

@@ -38,7 +38,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import SetEventsAside
 from rucket.state.delivery.notification_streams import STREAM_PREFIX, last_loss_ms, loss_note
 from rucket.state.delivery.notifications import notifications_for, stored_form
-from rucket.state.delivery.set_aside import EVENT, first_event, totals_of
+from rucket.state.set_aside import EVENT, first_event, totals_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

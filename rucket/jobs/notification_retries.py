@@ -18,7 +18,7 @@ from rucket.service.bucket_replication.target_users import is_listed_owner
 from rucket.service.commits import committed
 from rucket.state.commands import UpdateSetAsideEvents
 from rucket.state.delivery.notifications import notification_of
-from rucket.state.delivery.set_aside import next_due_event, totals_of
+from rucket.state.set_aside import next_due_event, totals_of
 
 if TYPE_CHECKING:
     from rucket.jobs.log_follower import FollowerPorts

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.state import tombstones
+from rucket.state import set_aside, tombstones
 from rucket.state.authorization_epoch import WATCHED_TABLES, advance_epoch
 from rucket.state.batched_rows import BatchedRows
 from rucket.state.commands import (
@@ -75,7 +75,6 @@ from rucket.state.commands import (
     enclosed_command,
 )
 from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
-from rucket.state.delivery import set_aside
 from rucket.state.delivery.audit_outbox import store_record
 from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS

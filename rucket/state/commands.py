@@ -528,7 +528,7 @@ class EventName(Record, frozen=True):
 
 
 class SetAsideEvent(Record, frozen=True):
-    """An event that waits outside the log (`rucket.state.delivery.set_aside`).
+    """An event that waits outside the log (`rucket.state.set_aside`).
 
     The message is encoded for each attempt, so a corrected `format` setting applies to it. Most
     fields are those of `rucket.state.delivery.events.Event`.

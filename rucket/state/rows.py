@@ -29,7 +29,7 @@
 | CONFLICTS         | same as TOMBSTONES                       | Conflict                     |
 | REGISTERS         | see `rucket.state.registers`             | Register                     |
 | ENTITIES          | see `rucket.state.entities`              | Entity                       |
-| SET_ASIDE_EVENTS  | see `rucket.state.delivery.set_aside`    | see that module              |
+| SET_ASIDE_EVENTS  | see `rucket.state.set_aside`             | see that module              |
 | IAM_LINKS         | see `rucket.state.iam.links`             | see `rucket.state.iam.links` |
 | VERSION_ALIASES   | see `rucket.state.version_aliases`       | empty                        |
 

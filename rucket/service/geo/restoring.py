@@ -48,12 +48,12 @@ from rucket.state.commands import (
     NoteStream,
     StreamNote,
 )
-from rucket.state.delivery.set_aside import totals_by_target
 from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note
+from rucket.state.set_aside import totals_by_target
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.index_prefetch import read_index
 from rucket.state.commands import SetEventsAside, UpdateSetAsideEvents
-from rucket.state.delivery.set_aside import list_events, totals_by_target
 from rucket.state.rows import applied_position
+from rucket.state.set_aside import list_events, totals_by_target
 
 if TYPE_CHECKING:
     from rucket.ports.index import IndexReader

@@ -29,7 +29,6 @@ from rucket.ports.index import Table
 from rucket.state import rows
 from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH, decode_epoch_row
 from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.delivery.set_aside import decode_set_aside_row
 from rucket.state.entities import ENTITY, key_of_entity_row
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.iam.indexing import link_row_problems
@@ -46,6 +45,7 @@ from rucket.state.outcomes import (
     oldest_retained,
 )
 from rucket.state.quota_counters import quota_problems
+from rucket.state.set_aside import decode_set_aside_row
 from rucket.state.tombstones import decode_history_key
 from rucket.state.users.user_view import user_row_problems
 from rucket.state.version_aliases import alias_row_key, decode_alias_key

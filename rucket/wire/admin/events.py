@@ -15,7 +15,7 @@ from rucket.service.index_prefetch import read_index
 from rucket.service.notifications.set_aside import update_set_aside
 from rucket.state.commands import EventName
 from rucket.state.delivery.notifications import notification_of
-from rucket.state.delivery.set_aside import Totals, list_events, totals_by_target
+from rucket.state.set_aside import Totals, list_events, totals_by_target
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.paging import page_query
 

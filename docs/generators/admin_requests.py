@@ -7,6 +7,7 @@ import msgspec
 from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account_policies import PolicyCheck
+from rucket.wire.admin.compatibility import CompatibilityChange
 from rucket.wire.admin.events import Selection
 from rucket.wire.admin.policy_simulation import Simulation
 from rucket.wire.admin.service_keys import KeyChange, NewKey
@@ -210,6 +211,19 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "POST /_admin/v1/buckets/{name}/ignore-acls",
             "Makes a bucket [ignore ACLs](../guides/buckets.md#buckets-that-ignore-acls).",
             None,
+        ),
+        (
+            "GET /_admin/v1/buckets/{name}/compatibility",
+            "Returns the bucket's values for `strip_leading_slashes` and `expire_uploads`.",
+            None,
+        ),
+        (
+            "PATCH /_admin/v1/buckets/{name}/compatibility",
+            (
+                "Changes the bucket's "
+                "[MinIO behaviors](../getting-started/moving-from-minio.md#the-minio-profile)."
+            ),
+            CompatibilityChange,
         ),
         (
             "GET /_admin/v1/buckets/{name}/quota",

@@ -87,6 +87,14 @@ def import_settings(
             help="Do not make the buckets ignore ACLs. ACL headers can then make uploads public.",
         ),
     ] = False,
+    server_defaults: Annotated[
+        bool,
+        typer.Option(
+            "--server-defaults",
+            help="Let the server's settings decide whether the buckets strip leading slashes and "
+            "expire idle uploads. Without this option, they do both, as on MinIO.",
+        ),
+    ] = False,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
@@ -121,7 +129,11 @@ def import_settings(
         ).run()
     if buckets:
         BucketImport(
-            destination, report, changes_used_buckets=change_used_buckets, keeps_acls=keep_acls
+            destination,
+            report,
+            changes_used_buckets=change_used_buckets,
+            keeps_acls=keep_acls,
+            uses_server_defaults=server_defaults,
         ).run(buckets)
     warnings = export_warnings(identities, buckets)
     counts = Counter(item.status for item in report.items)

@@ -27,6 +27,7 @@ from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
 from rucket.model.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError
+from rucket.validation.units import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -55,6 +56,17 @@ _CREDENTIAL_NAMES: Final = (
     ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"),
     ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"),
 )
+_IMAGE_DEFAULTS: Final = {
+    "MINIO_ACCESS_KEY_FILE": "access_key",
+    "MINIO_CONFIG_ENV_FILE": "config.env",
+    "MINIO_KMS_SECRET_KEY_FILE": "kms_master_key",
+    "MINIO_ROOT_PASSWORD_FILE": "secret_key",
+    "MINIO_ROOT_USER_FILE": "access_key",
+    "MINIO_SECRET_KEY_FILE": "secret_key",
+}
+"""The variables that MinIO's image sets. They have no effect unless their files exist."""
+
+_CLEANUP_INTERVAL_S_MAX: Final = 3600
 _PLACEHOLDER_CREDENTIALS: Final = {
     "access_key": "minio-root",
     "secret_key": "replaced after loading",
@@ -147,15 +159,13 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     directories = _directories(command, variables)
     credentials = _credentials(variables)
     sources: list[tuple[str, Values]] = [
-        (
-            "MinIO's defaults",
-            {"server": {"cors_origins": ["*"], "any_region": True, "ignore_acls": True}},
-        ),
+        ("MinIO's defaults", {"server": {"profile": "minio"}}),
         ("the data directories", _storage(directories, warnings)),
         ("--json", {"logging": {"format": "json" if command.is_json else None}}),
         ("the certificates directory", _tls(command, variables)),
         *_addresses(command, variables, warnings),
         *_plain_settings(variables),
+        *_stale_uploads(variables),
         ("the MINIO_NOTIFY_WEBHOOK variables", _webhooks(variables)),
     ]
     if credentials is not None:
@@ -192,8 +202,10 @@ def has_only_minio_credentials(environment: Mapping[str, str]) -> bool:
     names = [
         name + suffix for pair in _CREDENTIAL_NAMES for name in pair for suffix in ("", "_FILE")
     ]
-    if not any(environment.get(name) for name in names):
-        return False
+    return any(environment.get(name) for name in names) and _lacks_root_key()
+
+
+def _lacks_root_key() -> bool:
     try:
         return load_settings(None, _WITHOUT_LISTENERS).auth.has_default_credentials
     except (ConfigurationError, OSError):
@@ -207,6 +219,12 @@ def _is_minio(name: str) -> bool:
 def _read_variables(environment: Mapping[str, str]) -> _Variables:
     """Reads the environment and MINIO_CONFIG_ENV_FILE, which takes precedence as in MinIO."""
     variables = _Variables({n: value for n, value in environment.items() if _is_minio(n) and value})
+    variables.used.add("MINIO_UPDATE_MINISIGN_PUBKEY")  # The image sets it for MinIO's updater.
+    for name, file in _IMAGE_DEFAULTS.items():
+        exists = os.path.lexists(file) or os.path.lexists(_SECRETS_DIRECTORY / file)
+        if variables.values.get(name) == file and not exists:
+            del variables.values[name]
+            variables.used.add(name)
     if path := variables.get("MINIO_CONFIG_ENV_FILE"):
         for number, line in enumerate(_read_file("MINIO_CONFIG_ENV_FILE", Path(path)).split("\n")):
             name, equals, value = line.strip().removeprefix("export ").strip().partition("=")
@@ -217,7 +235,18 @@ def _read_variables(environment: Mapping[str, str]) -> _Variables:
             is_quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "'\""
             if _is_minio(name) and (value := value[1:-1] if is_quoted else value):
                 variables.values[name] = value
+    _add_default_secrets(variables)
     return variables
+
+
+def _add_default_secrets(variables: _Variables) -> None:
+    """Uses the Docker secrets that MinIO's image reads, for credentials that are not set."""
+    given = {name.removesuffix("_FILE") for name in variables.values}
+    current_names, older_names = _CREDENTIAL_NAMES
+    for name in current_names if given.isdisjoint(older_names) else ():
+        file = _IMAGE_DEFAULTS[f"{name}_FILE"]
+        if name not in given and os.path.lexists(_SECRETS_DIRECTORY / file) and _lacks_root_key():
+            variables.values[f"{name}_FILE"] = file
 
 
 def _read_file(variable: str, path: Path) -> str:
@@ -469,6 +498,22 @@ def _plain_settings(variables: _Variables) -> Iterator[tuple[str, Values]]:
         if name:
             items = [item.strip() for item in text.split(",") if item.strip()]
             yield f"the environment variable {name}", {section: {key: items if is_list else text}}
+
+
+def _stale_uploads(variables: _Variables) -> Iterator[tuple[str, Values]]:
+    """Yields the settings for abandoned uploads, which the lifecycle job removes."""
+    for key, suffix in (("idle_upload_s", "EXPIRY"), ("interval_s", "CLEANUP_INTERVAL")):
+        name, text = variables.first(f"MINIO_API_STALE_UPLOADS_{suffix}")
+        if not name:
+            continue
+        seconds = parse_quantity(key, text)
+        if not isinstance(seconds, int | float) or not seconds:
+            raise ConfigurationError(
+                f"{name} must be a positive duration with a unit, such as 30m or 24h, not {text!r}"
+            )
+        if key == "interval_s":  # A long interval must not delay lifecycle rules.
+            seconds = min(seconds, _CLEANUP_INTERVAL_S_MAX)
+        yield f"the environment variable {name}", {"storage": {"lifecycle": {key: seconds}}}
 
 
 def _webhooks(variables: _Variables) -> Values:

@@ -52,7 +52,7 @@ class IssuerSettings(Section):
     group_map: dict[str, tuple[str, ...]] = Field(default_factory=dict)
     policies_claim: str = ""
     account: str = Field(default="root", pattern=r"^[^/]+$")
-    max_session_s: int = Field(default=12 * 3600, ge=900, le=12 * 3600)
+    max_session_s: int = Field(default=12 * 3600, ge=900, le=7 * 24 * 3600)
     jwks_url: str = ""
     ca_file: Path | None = None
     token_file: Path | None = None

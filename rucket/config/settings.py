@@ -12,7 +12,7 @@ import ipaddress
 import os
 import re
 from pathlib import Path
-from typing import Annotated, Final, Literal, Self
+from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, SecretStr, field_validator, model_validator
@@ -29,6 +29,7 @@ from rucket.config.geo import GeoSettings
 from rucket.config.notifications import NotificationSettings
 from rucket.config.oidc import IssuerSettings
 from rucket.config.outbound import OutboundSettings
+from rucket.config.profiles import MINIO_PROFILE, SESSION_S_MAX
 from rucket.config.replication import ReplicationSettings
 from rucket.config.section import Section
 from rucket.config.storage import StorageSettings
@@ -191,6 +192,9 @@ class ServerSettings(Section):
         bind: host and port for the S3 and admin APIs. To use an address other than loopback, you
             must set your own `auth.secret_key`.
         workers: number of gateway processes. Default: the number of usable cores.
+        profile: ``minio`` changes the defaults of other settings in this section to suit
+            applications that were written for MinIO. Explicit values take precedence.
+            ``rucket server`` selects this profile.
         region: name of the region, which clients use to sign requests.
         any_region: accept signatures for any region name, and create a bucket in this region if a
             request names an unknown region.
@@ -238,8 +242,20 @@ class ServerSettings(Section):
             buckets accept ACLs and SSE-C and have no public access block. In both cases, a new
             bucket is private until a policy or an ACL grants access.
         ignore_acls: create buckets that accept and ignore ACLs, as MinIO does. The owner of such a
-            bucket owns all its objects. ``rucket server`` enables this setting by default. Existing
-            buckets do not change.
+            bucket owns all its objects. Existing buckets do not change.
+        strip_leading_slashes: create buckets in which the key ``/a`` addresses the object ``a``, as
+            on MinIO. Existing buckets do not change.
+        expire_uploads: create buckets that abort multipart uploads after they have been idle for
+            `storage.lifecycle.idle_upload_s`. Existing buckets do not change.
+        filter_bucket_list: let users without ``s3:ListAllMyBuckets`` list the buckets for which
+            they have ``s3:ListBucket`` or ``s3:GetBucketLocation``.
+        placeholder_roles: treat an STS request as having no role if its ``RoleArn`` does not name
+            an account on this server.
+        max_session_s: maximum duration of a session from ``AssumeRole`` without a role.
+        require_lock_checksums: refuse an upload with Object Lock unless it has ``Content-MD5`` or
+            another checksum, as S3 does.
+        minio_tagging_status: respond to ``PutBucketTagging`` with 200 instead of 204, which
+            MinIO's JavaScript SDK requires.
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
             are reloaded when their files change.
         tls_key: unencrypted private key for the certificate, in PEM format.
@@ -247,6 +263,7 @@ class ServerSettings(Section):
 
     bind: str = "127.0.0.1:9000"
     workers: int = Field(default_factory=_usable_cores, ge=1, le=256)
+    profile: Literal["s3", "minio"] = "s3"
     region: Annotated[str, AfterValidator(_region)] = "us-east-1"
     any_region: bool = False
     cors_origins: tuple[Annotated[str, AfterValidator(_origin)], ...] = ()
@@ -268,8 +285,21 @@ class ServerSettings(Section):
     body_memory_bytes_max: int = Field(default=BODY_MEMORY_BYTES_MAX, ge=16 * 1024**2, le=1024**4)
     aws_bucket_defaults: bool = False
     ignore_acls: bool = False
+    strip_leading_slashes: bool = False
+    expire_uploads: bool = False
+    filter_bucket_list: bool = False
+    placeholder_roles: bool = False
+    max_session_s: int = Field(default=12 * 3600, ge=900, le=SESSION_S_MAX)
+    require_lock_checksums: bool = True
+    minio_tagging_status: bool = False
     tls_cert: Path | None = None
     tls_key: Path | None = None
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_profile(cls, values: Any) -> Any:
+        is_minio = isinstance(values, dict) and values.get("profile") == "minio"
+        return MINIO_PROFILE | values if is_minio else values
 
     @field_validator("bind")
     @classmethod

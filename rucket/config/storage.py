@@ -192,10 +192,14 @@ class LifecycleSettings(Section):
 
     Attributes:
         interval_s: pause between passes over the objects in buckets with lifecycle rules.
+        idle_upload_s: time without a new part after which a multipart upload is aborted, in buckets
+            that expire uploads (`server.expire_uploads`). A lifecycle rule for the upload takes
+            precedence. 0 keeps idle uploads in all buckets.
         day_s: length of a day in lifecycle rules. Change this only for tests.
     """
 
     interval_s: float = Field(default=3600.0, ge=0.1, le=86_400)
+    idle_upload_s: float = Field(default=86_400.0, ge=0, le=100 * 365 * 86_400)
     day_s: float = Field(default=86_400.0, ge=0.1, le=86_400)
 
 

@@ -27,6 +27,7 @@ from rucket.jobs.lifecycle_actions import (
     DueTransition,
 )
 from rucket.jobs.runner import Job, StepResult
+from rucket.model.compatibility import compatibility_of
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.dates import parse_iso8601
 from rucket.model.hlc import physical_ms_of
@@ -52,7 +53,7 @@ from rucket.service.s3.lifecycle_rules import (
     matches_prefix,
     rules_of,
 )
-from rucket.service.s3.upload_listing import UploadQuery, list_uploads
+from rucket.service.s3.upload_listing import UploadQuery, last_activity_ms, list_uploads
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import ExaminedVersion
 from rucket.state.object_versions import VERSIONING_ENABLED, name_of
@@ -63,7 +64,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from rucket.model.configurations import LifecycleRule
-    from rucket.model.records import BucketInfo, VersionName
+    from rucket.model.records import BucketInfo, MultipartUpload, VersionName
     from rucket.observe.job_metrics import LifecycleMetrics
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
@@ -77,7 +78,7 @@ _logger = logging.getLogger(__name__)
 
 
 class LifecyclePass:
-    """A pass over all buckets that have lifecycle rules.
+    """A pass over all buckets that have lifecycle rules or expire idle uploads.
 
     Args:
         day_ms: The length of a day. Only tests use a different value.
@@ -165,13 +166,20 @@ class LifecyclePass:
         self._started_ms = self._context.clock.wall_ms()
         self._catch_up.discard()
         buckets = iter_buckets(self._context)
-        for bucket in [each async for each in buckets if LIFECYCLE in each.configurations]:
-            rules = rules_of(bucket.configurations[LIFECYCLE])
-            if rules.enabled and not is_importing(bucket):
-                actions = BucketActions(self._context, self._record_action, self._catch_up, bucket)
+        for bucket in [
+            each
+            async for each in buckets
+            if LIFECYCLE in each.configurations or self._expires_uploads(each)
+        ]:
+            if is_importing(bucket):
+                continue
+            actions = BucketActions(self._context, self._record_action, self._catch_up, bucket)
+            document = bucket.configurations.get(LIFECYCLE)
+            rules = None if document is None else rules_of(document)
+            if rules is not None and rules.enabled:
                 await self._scan_versions(bucket, rules, actions)
-                await self._scan_uploads(bucket, rules.enabled, actions)
-                count += actions.count
+            await self._scan_uploads(bucket, () if rules is None else rules.enabled, actions)
+            count += actions.count
         if count:
             _logger.info("lifecycle rules were applied to %d objects and uploads", count)
         return count
@@ -384,15 +392,15 @@ class LifecyclePass:
             if rule.abort_incomplete_multipart_upload is not None and filters_by_key_only(rule)
         ]
         query = UploadQuery(bucket.bucket_id)
-        while limits:
+        while limits or self._expires_uploads(bucket):
             page = await list_uploads(self._context, query)
             due = [
                 DueAbort(listed.key, listed.upload.upload_id)
                 for listed in page.uploads
-                if any(
-                    matches_prefix(rule, listed.key)
-                    and self._is_due(days, None, physical_ms_of(listed.upload.initiated_hlc))
-                    for rule, days in limits
+                if await self._is_abandoned(
+                    bucket,
+                    listed.upload,
+                    [days for rule, days in limits if matches_prefix(rule, listed.key)],
                 )
             ]
             await actions.perform(due)
@@ -402,6 +410,21 @@ class LifecyclePass:
             query = UploadQuery(
                 bucket.bucket_id, key_marker=last.key, upload_id_marker=last.upload.upload_id
             )
+
+    def _expires_uploads(self, bucket: BucketInfo) -> bool:
+        return self._context.settings.idle_upload_s > 0 and compatibility_of(bucket).expire_uploads
+
+    async def _is_abandoned(
+        self, bucket: BucketInfo, upload: MultipartUpload, rule_days: Sequence[int | None]
+    ) -> bool:
+        """Returns whether an upload is due under its rules or, if it has none, has been idle."""
+        initiated_ms = physical_ms_of(upload.initiated_hlc)
+        if rule_days or not self._expires_uploads(bucket):
+            return any(self._is_due(days, None, initiated_ms) for days in rule_days)
+        limit_ms = self._started_ms - self._context.settings.idle_upload_s * 1000
+        return (
+            initiated_ms <= limit_ms and await last_activity_ms(self._context, upload) <= limit_ms
+        )
 
 
 def _keep_count(rule: LifecycleRule) -> int:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rucket.model.compatibility import compatibility_of
 from rucket.model.errors import CorruptionError, OperatingError, S3Error
 from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
@@ -20,6 +21,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.comparison.notes import may_lack_version
 from rucket.service.geo.restoring import may_rejoin
 from rucket.service.notifications.origins import caused_by
+from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.content_moving import move_to_class
 from rucket.state.causality import deletion_hlc
 from rucket.state.cluster_version import cluster_version
@@ -147,6 +149,11 @@ class BucketActions:
             )
 
         if not await context.index.look_up(is_still_due):
+            return None
+        # The digest of the rules does not cover the expiry of idle uploads.
+        if isinstance(due, DueAbort) and compatibility_of(bucket) != context.index.read(
+            lambda snapshot: compatibility_of(existing_bucket(snapshot, bucket.name))
+        ):
             return None
         is_guarded = context.index.read(cluster_version) >= EXPIRATIONS_VERSION
         if isinstance(due, DueExpiration):

@@ -44,6 +44,7 @@ class BucketImport:
         changes_used_buckets: Whether a bucket that already contains objects may receive a policy,
             lifecycle rules or Object Lock, and may be converted to ignore ACLs.
         keeps_acls: Whether to skip the conversion that makes buckets ignore ACLs.
+        uses_server_defaults: Whether to skip giving buckets MinIO's rules for keys and uploads.
     """
 
     def __init__(
@@ -53,10 +54,12 @@ class BucketImport:
         *,
         changes_used_buckets: bool,
         keeps_acls: bool = False,
+        uses_server_defaults: bool = False,
     ) -> None:
         self._destination = destination
         self._report = report
         self._keeps_acls = keeps_acls
+        self._uses_server_defaults = uses_server_defaults
         self._changes_used_buckets = changes_used_buckets
 
     def run(self, export: BucketExport) -> None:
@@ -71,6 +74,8 @@ class BucketImport:
                     self._create(bucket)
                 if not self._keeps_acls:
                     self._ignore_acls(item)
+                if not self._uses_server_defaults:
+                    self._make_compatible(item)
             if item.is_imported:
                 self._import_settings(bucket, files, is_new=bucket not in owned_buckets)
 
@@ -116,6 +121,29 @@ class BucketImport:
                 "cluster version 6. Upgrade the server and run the import again, or pass "
                 "--keep-acls to accept that ACL headers can make uploads public.",
             ) from error
+
+    def _make_compatible(self, item: Item) -> None:
+        """Gives a bucket MinIO's rules for keys and uploads, unless the bucket holds data."""
+        destination, bucket = self._destination, item.name
+        path = f"/_admin/v1/buckets/{bucket}/compatibility"
+        wanted = {"strip_leading_slashes": True, "expire_uploads": True}
+        advice = (
+            "To strip leading slashes and expire idle uploads as MinIO does, run `rucket admin "
+            f"bucket compatibility {bucket} --strip-slashes --expire-uploads`."
+        )
+        try:
+            if item.status is Status.UNCHANGED:
+                if json.loads(destination.find(path) or b"{}") == wanted:
+                    return
+                uploads = destination.find(f"/{bucket}", uploads="") or b"<Missing/>"
+                if self._has_objects(bucket) or parse_xml(uploads).find("Upload") is not None:
+                    item.notes.append(f"The bucket keeps its rules for keys and uploads. {advice}")
+                    return
+            destination.write("PATCH", path, json.dumps(wanted).encode())
+        except RefusedError as error:
+            item.notes.append(
+                f"The server refused MinIO's rules for keys and uploads ({error}). {advice}"
+            )
 
     def _has_grants(self, bucket: str) -> bool:
         acl = parse_xml(self._destination.find(f"/{bucket}", acl="") or b"<Missing/>")

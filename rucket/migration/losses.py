@@ -56,7 +56,10 @@ def lost_permissions(policies: Sequence[dict[str, Any]]) -> list[str]:
     losses = []
     sees_buckets = resources("ListBucket") or resources("GetBucketLocation")
     if sees_buckets and resources("ListAllMyBuckets").isdisjoint({"*", "arn:aws:s3:::*"}):
-        losses.append("ListBuckets fails without s3:ListAllMyBuckets for all buckets")
+        losses.append(
+            "ListBuckets fails without s3:ListAllMyBuckets for all buckets, unless the server uses "
+            "the MinIO profile"
+        )
     if lacks("PutObjectTagging", wherever="PutObject"):
         losses.append("uploads and copies with tags fail without s3:PutObjectTagging")
     if resources("PutObject") and lacks("GetObjectTagging", wherever="GetObject"):

@@ -34,6 +34,7 @@ REVISIONS_VERSION: Final = 5  # All nodes support `revision_condition`.
 SERVICE_KEYS_VERSION: Final = 5  # The index stores service keys.
 SESSIONS_VERSION: Final = 5  # Temporary credentials are issued.
 
+COMPATIBILITY_VERSION: Final = 6  # A bucket can strip leading slashes and expire idle uploads.
 DELEGATION_VERSION: Final = 6  # All nodes enforce a `Delegation`.
 DELETION_MARKERS_VERSION: Final = 6  # Deleted groups and policies leave a marker.
 EXPIRATIONS_VERSION: Final = 6  # Commands may carry the facts behind a lifecycle action.

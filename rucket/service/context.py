@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from rucket.model.compatibility import LIKE_S3, BucketCompatibility
 from rucket.model.declared_items import DeclaredItems
 from rucket.model.storage_classes import STORAGE_CLASSES
 from rucket.service.authorization_cache import AuthorizationCache
@@ -95,6 +96,13 @@ class ServiceSettings:
         listeners_max: The number of clients per worker that may listen for events.
         records_requesters: Whether changes have an origin even without notification targets.
         new_buckets_ignore_acls: Whether new buckets accept and ignore ACLs.
+        new_bucket_compatibility: The MinIO behaviors that new buckets record.
+        idle_upload_s: The idle time after which a bucket may expire an upload, or 0 for never.
+        filters_bucket_list: Whether ListBuckets shows a restricted user the accessible buckets.
+        accepts_placeholder_roles: Whether STS ignores a RoleArn that names no local account.
+        max_session_s: The maximum duration of AssumeRole without a role.
+        requires_lock_checksums: Whether an upload with Object Lock must have a checksum.
+        uses_minio_tagging_status: Whether PutBucketTagging responds with 200.
         uses_aws_bucket_defaults: Whether new buckets have ACLs disabled and public access blocked.
         allows_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
         offers_local_reads: Whether clients may read from this node's possibly stale index.
@@ -143,6 +151,13 @@ class ServiceSettings:
     endpoint: str = ""
     listeners_max: int = 128
     records_requesters: bool = False
+    new_bucket_compatibility: BucketCompatibility = LIKE_S3
+    idle_upload_s: float = 86_400.0
+    filters_bucket_list: bool = False
+    accepts_placeholder_roles: bool = False
+    max_session_s: int = 12 * 3600
+    requires_lock_checksums: bool = True
+    uses_minio_tagging_status: bool = False
 
     def offers_storage_class(self, storage_class: str) -> bool:
         """Returns whether a storage class is available.

@@ -62,6 +62,7 @@ from rucket.wire.s3.early_headers import early_headers
 from rucket.wire.s3.event_listening import LISTEN_OPERATION, listen
 from rucket.wire.s3.exchange import Exchange, close_chunks
 from rucket.wire.s3.minio_extensions import refuse_minio_extensions
+from rucket.wire.s3.objects.leading_slashes import SOURCE_HEADERS, resolve_request
 from rucket.wire.s3.objects.object_request import prefetch_rows, with_resolved_version
 from rucket.wire.s3.operational_errors import transient_error_response
 from rucket.wire.s3.protocol.body import (
@@ -186,7 +187,7 @@ class _S3Application:
                     turnaround_s=exchange.turnaround_s,
                     bucket=exchange.bucket or "",
                     requester_id=exchange.requester_id,
-                    headers=exchange.headers,
+                    headers=exchange.resolved_headers or exchange.headers,
                     response_headers=exchange.response_headers,
                     cipher_suite=exchange.cipher_suite,
                     tls_version=exchange.tls_version,
@@ -323,8 +324,11 @@ class _S3Application:
         """Executes a PUT to an object, without a read barrier if possible (`PutGuard`)."""
         cluster = self._context.cluster
         if cluster is not None:
-            if may_skip_barrier(exchange.raw_query, exchange.headers) and (
-                guard := self._put_guard(exchange, is_provisional=True)
+            # The meaning of a leading slash depends on the bucket, which must not be stale.
+            if (
+                may_skip_barrier(exchange.raw_query, exchange.headers)
+                and (target.key or "")[:1] != "/"
+                and (guard := self._put_guard(exchange, is_provisional=True))
             ):
                 try:
                     return await self._serve_s3_operation(exchange, target, guard)
@@ -409,6 +413,8 @@ class _S3Application:
         request = self._request(
             exchange, target, query, headers, authenticated.requester, body, put_guard
         )
+        if target.key and (target.key[0] == "/" or route.name in SOURCE_HEADERS):
+            request = await self._resolve_keys(exchange, request, route.name)
         if query.pairs:
             request = await with_resolved_version(request, context)
         if request.bucket is not None:
@@ -443,6 +449,17 @@ class _S3Application:
         self._in_flight_count -= exchange.is_admitted
         exchange.is_admitted = False
         return response
+
+    async def _resolve_keys(
+        self, exchange: Exchange, request: S3Request, operation: str
+    ) -> S3Request:
+        """Resolves leading slashes, and records the resulting keys for the logs."""
+        resolved = await resolve_request(self._context, request, operation)
+        if resolved.key != request.key:
+            exchange.form_key = resolved.key or ""
+        if resolved.headers != request.headers:
+            exchange.resolved_headers = resolved.headers
+        return resolved
 
     def _request(
         self,

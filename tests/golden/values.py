@@ -6,6 +6,7 @@ from __future__ import annotations
 from rucket.datadir.key_registry import RegisteredKey, encode_registry
 from rucket.datadir.member_registry import MEMBERS
 from rucket.model.bind_address import BindAddress
+from rucket.model.compatibility import BucketCompatibility
 from rucket.model.configurations import Tag, encode_configuration
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, encode_encryption_record
@@ -440,6 +441,7 @@ def golden_bytes() -> dict[str, bytes]:
     rows_frame, chain = encode_rows_frame(rows_of_it, header_chain(checkpoint))
     files["checkpoint.v1"] = checkpoint.encode() + rows_frame + Trailer(chain, 1, 2).encode()
     files |= _of_encryption() | _of_members() | _of_replication() | _of_notifications()
+    files |= _of_compatibility()
     files["device.v1"] = DEVICE_IDENTITY.encode(DEVICE)
     files["device-registry.v2"] = DEVICE_REGISTRY.encode(DEVICES)
     for command in COMMANDS:
@@ -502,6 +504,11 @@ def _of_replication() -> dict[str, bytes]:
         "replication-look.v1": COMPARISON.encode(look),
         "replication-failure.v1": failure.encode() + FAILURE.encode(Failure("AccessDenied", 7)),
     }
+
+
+def _of_compatibility() -> dict[str, bytes]:
+    behaviors = BucketCompatibility(strip_leading_slashes=True, expire_uploads=True)
+    return {"bucket-compatibility.v1": encode_configuration(behaviors)}
 
 
 def _of_members() -> dict[str, bytes]:

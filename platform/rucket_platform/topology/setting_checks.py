@@ -21,7 +21,7 @@ REGION_WIDE_SETTINGS = {
     "database": ("url",),
     "notifications": ("amqp", "kafka", "webhook"),
     # The endpoint sends PROXY protocol headers to all nodes of a region or to none.
-    "server": ("admin_networks", "proxy_networks"),
+    "server": ("admin_networks", "profile", "proxy_networks"),
 }
 """The settings that an individual node may not override, by section.
 

@@ -21,7 +21,7 @@ from rucket.cli.admin.options import (
 from rucket.cli.command_group import command_group
 
 app = command_group(
-    "bucket", "List the buckets of all users, transfer them, or make them ignore ACLs."
+    "bucket", "List the buckets of all users, transfer them, or change their behavior."
 )
 replication = command_group(
     "replication", "Show the status of bucket replication, or retry rejected objects."
@@ -97,6 +97,40 @@ def ignore_acls(
         typer.echo(f"bucket {name} now ignores ACLs")
     if not names:
         typer.echo("no bucket has ACLs enabled")
+
+
+@app.command("compatibility")
+def compatibility(
+    name: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
+    *,
+    strip_slashes: Annotated[
+        bool | None,
+        typer.Option(
+            "--strip-slashes/--keep-slashes", help="Whether the key /a addresses the object a."
+        ),
+    ] = None,
+    expire_uploads: Annotated[
+        bool | None,
+        typer.Option(
+            "--expire-uploads/--keep-uploads",
+            help="Whether idle multipart uploads, including existing uploads, are aborted.",
+        ),
+    ] = None,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """Show or change the ways in which a bucket behaves like MinIO."""
+    client, path = connect(endpoint, config), ("buckets", name, "compatibility")
+    if strip_slashes is None and expire_uploads is None:
+        found = client.request("GET", *path)
+    else:
+        change = {"strip_leading_slashes": strip_slashes, "expire_uploads": expire_uploads}
+        found = client.request("PATCH", *path, body=change)
+    exit_if_json(found, output)
+    slashes = "strips" if found["strip_leading_slashes"] else "keeps"
+    uploads = "expires" if found["expire_uploads"] else "keeps"
+    typer.echo(f"bucket {name} {slashes} leading slashes and {uploads} idle uploads")
 
 
 @replication.command("status")

@@ -57,6 +57,7 @@ from rucket.devices.node_devices import (
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.event_delivery import STREAM as EVENTS
 from rucket.model.commit_ids import rank_of
+from rucket.model.compatibility import BucketCompatibility
 from rucket.model.errors import CorruptionError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
@@ -574,6 +575,15 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         records_requesters=settings.notifications.record_requesters,
         notification_targets=tuple(each.target for each in settings.notifications.targets),
         new_buckets_ignore_acls=settings.server.ignore_acls,
+        new_bucket_compatibility=BucketCompatibility(
+            settings.server.strip_leading_slashes, settings.server.expire_uploads
+        ),
+        idle_upload_s=settings.storage.lifecycle.idle_upload_s,
+        filters_bucket_list=settings.server.filter_bucket_list,
+        accepts_placeholder_roles=settings.server.placeholder_roles,
+        max_session_s=settings.server.max_session_s,
+        requires_lock_checksums=settings.server.require_lock_checksums,
+        uses_minio_tagging_status=settings.server.minio_tagging_status,
         uses_aws_bucket_defaults=settings.server.aws_bucket_defaults,
         allows_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
         offers_local_reads=settings.cluster.local_reads,

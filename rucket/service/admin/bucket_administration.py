@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.compatibility import COMPATIBILITY, BucketCompatibility
 from rucket.model.configurations import (
     OWNERSHIP,
     OwnershipControls,
@@ -13,7 +14,11 @@ from rucket.model.configurations import (
     encode_configuration,
 )
 from rucket.model.errors import InvalidRequest
-from rucket.model.feature_versions import BUCKET_TRANSFER_VERSION, IGNORED_ACLS_VERSION
+from rucket.model.feature_versions import (
+    BUCKET_TRANSFER_VERSION,
+    COMPATIBILITY_VERSION,
+    IGNORED_ACLS_VERSION,
+)
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.authorization.acl_modes import (
@@ -134,3 +139,16 @@ async def ignore_acls(context: ServiceContext, name: str) -> BucketView:
     await put_configuration(context, bucket, OWNERSHIP, encode_configuration(ACLS_IGNORED))
     with context.index.snapshot() as snapshot:
         return _view(context, snapshot, existing_bucket(snapshot, name))
+
+
+async def set_compatibility(
+    context: ServiceContext, bucket: BucketInfo, behaviors: BucketCompatibility
+) -> None:
+    """Changes a bucket's MinIO behaviors. Stored keys do not change.
+
+    Raises:
+        NoSuchBucket: The bucket has been deleted.
+        InvalidRequest: The cluster version is too old.
+    """
+    context.index.read(lambda snapshot: require_version(snapshot, COMPATIBILITY_VERSION))
+    await put_configuration(context, bucket, COMPATIBILITY, encode_configuration(behaviors))

@@ -169,13 +169,17 @@ class DecisionTrail:
     """Keeps the authorization decision that best explains a request.
 
     This is the first denial, or the first decision if nothing was denied.
+
+    Attributes:
+        extracted: The keys that the request was allowed to store from an archive.
     """
 
-    __slots__ = ("_is_foreign", "_recorded")
+    __slots__ = ("_is_foreign", "_recorded", "extracted")
 
     def __init__(self) -> None:
         self._recorded: tuple[str, str, Decision] | None = None
         self._is_foreign = False
+        self.extracted: Sequence[str] = ()
 
     def record(
         self, action: str, resource: str, decision: Decision, *, is_foreign: bool = False

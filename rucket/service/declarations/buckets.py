@@ -6,6 +6,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rucket.model.compatibility import compatibility_documents
 from rucket.model.configurations import (
     ACL,
     OBJECT_LOCK,
@@ -119,6 +120,9 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
         or (declared.accepts_anonymous_uploads and not uses_aws_defaults)
     ):
         defaults = with_acls_ignored(defaults, context.index.read(cluster_version))
+    defaults |= compatibility_documents(
+        context.settings.new_bucket_compatibility, context.index.read(cluster_version)
+    )
     command = CreateBucket(
         commit_id=new_commit_id(context),
         name=check_bucket_name(declared.name),

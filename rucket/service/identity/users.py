@@ -18,6 +18,8 @@ from rucket.policy.requester import NamedPolicy, Requester, Session, SessionKind
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
+from rucket.state.iam.kinds import RecordType
+from rucket.state.iam.links import type_count
 from rucket.state.iam.lookups import tags_of_user
 from rucket.state.rows import find_access_key, find_user, find_user_name
 from rucket.state.service_keys import ServiceKey, find_service_key
@@ -191,6 +193,20 @@ def account_id_of(settings: ServiceSettings, snapshot: Snapshot, canonical_id: s
     if isinstance(user, User) and user.account_id:
         return user.account_id
     return derived_account_id(canonical_id)
+
+
+def is_known_account(settings: ServiceSettings, snapshot: Snapshot, account_id: str) -> bool:
+    """Returns whether an account exists.
+
+    An account from an early release has no stored ID, so it is found only if it has a role.
+    """
+    if not (len(account_id) == ACCOUNT_ID_LENGTH and account_id.isascii() and account_id.isdigit()):
+        return False
+    return (
+        any(derived_account_id(user.canonical_id) == account_id for user in settings.users)
+        or find_user_name(snapshot, "account_id", account_id) is not None
+        or type_count(snapshot, account_id, RecordType.ROLE) > 0
+    )
 
 
 def derived_account_id(canonical_id: str) -> str:

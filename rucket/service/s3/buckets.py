@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.compatibility import compatibility_documents
 from rucket.model.configurations import (
     ACL,
     OBJECT_LOCK,
@@ -49,7 +50,7 @@ from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
 
     from rucket.model.configurations import Tagging
     from rucket.model.records import BucketInfo
@@ -176,6 +177,9 @@ async def create_bucket(
     )
     if context.settings.new_buckets_ignore_acls:
         configurations = with_acls_ignored(configurations, context.index.read(cluster_version))
+    configurations |= compatibility_documents(
+        context.settings.new_bucket_compatibility, context.index.read(cluster_version)
+    )
     if tagging is not None:
         configurations[TAGGING] = encode_configuration(tagging)
     command = CreateBucket(
@@ -298,6 +302,7 @@ async def list_buckets(
     region: str,
     after: str,
     limit: int,
+    is_visible: Callable[[BucketInfo], bool] = lambda _: True,
 ) -> BucketPage:
     """Lists a page of the requester's buckets, filtered by region and name prefix.
 
@@ -315,7 +320,7 @@ async def list_buckets(
             rows = snapshot.scan(Table.BUCKETS_BY_OWNER, start, stop, BUCKETS_PER_SLICE)
             names = [row_key[len(owned) :].decode() for row_key, _ in rows]
             found = [bucket for name in names if (bucket := find_bucket(snapshot, name))]
-        buckets += found
+        buckets += filter(is_visible, found)
         if len(buckets) > limit:
             return BucketPage(buckets[:limit], buckets[limit - 1].name)
         if len(rows) < BUCKETS_PER_SLICE:

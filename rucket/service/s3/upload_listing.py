@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.multipart import PART_NUMBER_MAX, UploadName, pending_upload
@@ -28,6 +29,8 @@ from rucket.state.rows import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.model.records import MultipartUpload, Part
     from rucket.ports.index import Row, Snapshot
     from rucket.service.context import ServiceContext
@@ -100,6 +103,20 @@ def list_parts(
     rows = snapshot.scan(Table.PARTS, start, prefix_end(name.upload_id), limit + 1)
     parts = [(part_number_of_row(row_key), PART.decode(value)) for row_key, value in rows[:limit]]
     return upload, PartPage(parts, is_truncated=len(rows) > limit)
+
+
+async def last_activity_ms(context: ServiceContext, upload: MultipartUpload) -> int:
+    """Returns the time of an upload's newest part, or of its creation if it has no parts."""
+    newest_hlc, start, stop = upload.initiated_hlc, upload.upload_id, prefix_end(upload.upload_id)
+
+    def scan(snapshot: Snapshot) -> Sequence[Row]:
+        return snapshot.scan(Table.PARTS, start, stop, _ROWS_PER_SNAPSHOT_MAX)
+
+    while rows := await read_index(context, scan):
+        newest_hlc = max(newest_hlc, *(PART.decode(value).hlc for _, value in rows))
+        start = rows[-1][0] + b"\0"
+        await context.tasks.sleep(0)
+    return physical_ms_of(newest_hlc)
 
 
 async def list_uploads(context: ServiceContext, query: UploadQuery) -> UploadPage:

@@ -14,7 +14,6 @@ from rucket.service.identity.principals import resolve_role
 from rucket.service.sessions.credentials import resolve_credentials, resolve_session
 from rucket.service.sessions.issuing import (
     HOUR_S,
-    ROLE_DURATION_S_MAX,
     duration_within,
     expiry_after,
     find_role,
@@ -78,7 +77,7 @@ async def narrow(context: ServiceContext, caller: Caller, request: SessionReques
             "parameters."
         )
     _refuse_if_denied(caller, request)
-    duration_s = duration_within(request, ROLE_DURATION_S_MAX, "limit for AssumeRole")
+    duration_s = duration_within(request, context.settings.max_session_s, "limit for AssumeRole")
     link = new_link(context, request, caller.access.requester.account_id)
     link = msgspec.structs.replace(link, is_narrowing=True)
     return await issue(context, _derive_session(context, source, link, duration_s))
@@ -129,7 +128,8 @@ def source_session(context: ServiceContext, caller: Caller) -> SessionClaims:
     if caller.token is None:
         credentials = resolve_credentials(context, caller.access_key_id, None, now_ms)
         origin = key_origin(caller.access_key_id, credentials)
-        return SessionClaims(origin, (), now_ms, now_ms + LIFETIME_S_MAX * 1000)
+        lifetime_s = max(LIFETIME_S_MAX, context.settings.max_session_s)
+        return SessionClaims(origin, (), now_ms, now_ms + lifetime_s * 1000)
     _, claims = resolve_session(context, caller.access_key_id, caller.token, now_ms)
     if len(claims.links) >= CHAIN_LENGTH_MAX:
         raise AccessDenied(f"A role chain may have at most {CHAIN_LENGTH_MAX} sessions.")

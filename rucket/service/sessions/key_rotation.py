@@ -36,7 +36,10 @@ if TYPE_CHECKING:
 
 ROTATION_INTERVAL_MS: Final = 30 * 24 * 3600 * 1000
 RETENTION_MS: Final = (SHARE_LINK_S_MAX + 3600) * 1000
-"""How long a retired key is kept: the maximum share link lifetime, plus an hour for clock skew."""
+"""How long a retired key is kept: the maximum share link lifetime, plus an hour for clock skew.
+
+A key is kept for longer if `server.max_session_s` exceeds that lifetime.
+"""
 
 _FIRST_KEY_TIMEOUT_S: Final = 20.0
 _RETRY_INTERVAL_S: Final = 60.0
@@ -129,7 +132,8 @@ class SessionKeys:
         return self._context.clock.wall_ms() - key.state.created_ms >= ROTATION_INTERVAL_MS
 
     def _expired(self, keys: list[UsableKey]) -> list[UsableKey]:
-        limit_ms = self._context.clock.wall_ms() - RETENTION_MS
+        extension_s = max(0, self._context.settings.max_session_s - SHARE_LINK_S_MAX)
+        limit_ms = self._context.clock.wall_ms() - RETENTION_MS - extension_s * 1000
         return [key for key in keys if 0 < key.state.retired_ms <= limit_ms]
 
     async def _pending_key(self) -> UsableKey:

@@ -44,6 +44,7 @@ from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest, UserView
 from rucket.wire.admin import sessions
 from rucket.wire.admin.account import AccountApi
+from rucket.wire.admin.compatibility import compatibility_route
 from rucket.wire.admin.documents import JSON, decode_document, json_response
 from rucket.wire.admin.events import EventAdmin
 from rucket.wire.admin.geo import GeoAdmin
@@ -156,6 +157,7 @@ class AdminApi:
                 Route(
                     f"{_PREFIX}/buckets/{{name}}/ignore-acls", self._ignore_acls, methods=["POST"]
                 ),
+                compatibility_route(context),
                 Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),

@@ -43,6 +43,8 @@ _TABLE: Final = """
     GET     /_admin/v1/buckets                                    ListBuckets
     PUT     /_admin/v1/buckets/{name}/owner                       ChangeBucketOwner
     POST    /_admin/v1/buckets/{name}/ignore-acls                 IgnoreBucketAcls
+    GET     /_admin/v1/buckets/{name}/compatibility               GetBucketCompatibility
+    PATCH   /_admin/v1/buckets/{name}/compatibility               SetBucketCompatibility
     GET     /_admin/v1/buckets/{name}/quota                       GetBucketQuota
     PUT     /_admin/v1/buckets/{name}/quota                       SetBucketQuota
     DELETE  /_admin/v1/buckets/{name}/quota                       SetBucketQuota

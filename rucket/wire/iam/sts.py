@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidAction, ValidationError
+from rucket.service.identity.users import is_known_account
 from rucket.service.sessions import assume_role, sign_in
 from rucket.service.sessions.issuing import DURATION_S_MIN, ROLE_DURATION_S_MAX
 from rucket.service.sessions.session_requests import SessionRequest
@@ -153,9 +154,32 @@ def _duration_s(call: Call, limit_s: int) -> int:
     return call.number("DurationSeconds", DURATION_S_MIN, limit_s, 0)
 
 
-def _session_request(call: Call) -> SessionRequest:
-    role_arn = call.text("RoleArn", "")
+def _is_placeholder(call: Call, role_arn: str) -> bool:
+    """Returns whether a RoleArn is only there to satisfy an SDK.
+
+    An ARN in a local account is not a placeholder, even if its role is missing. Otherwise, deleting
+    or misspelling a narrow role would produce sessions with all of the caller's permissions.
+    """
     if _PLACEHOLDER_ARN.fullmatch(role_arn):
+        return True
+    settings = call.context.settings
+    if not settings.accepts_placeholder_roles:
+        return False
+    found = re.search("[0-9]{12}", role_arn)
+    if found is None:
+        return True
+    return found[0] != call.request.requester.account_id and not call.context.index.read(
+        lambda snapshot: is_known_account(settings, snapshot, found[0])
+    )
+
+
+def _session_request(call: Call) -> SessionRequest:
+    settings = call.context.settings
+    # Each operation later applies the limit of its own role, issuer or setting.
+    issuer_limits_s = (issuer.max_session_s for issuer in settings.issuers.values())
+    limit_s = max(ROLE_DURATION_S_MAX, settings.max_session_s, *issuer_limits_s)
+    role_arn = call.text("RoleArn", "")
+    if _is_placeholder(call, role_arn):
         role_arn = ""
     elif role_arn and _ROLE_ARN.fullmatch(role_arn) is None:
         raise ValidationError("RoleArn must have the form arn:aws:iam::ACCOUNT_ID:role/NAME.")
@@ -172,7 +196,7 @@ def _session_request(call: Call) -> SessionRequest:
     return SessionRequest(
         role_arn=role_arn,
         name=call.text("RoleSessionName", ""),
-        duration_s=_duration_s(call, ROLE_DURATION_S_MAX),
+        duration_s=_duration_s(call, limit_s),
         policy=call.text("Policy", ""),
         policy_arns=tuple(policy["arn"] for policy in policies),
         external_id=call.text("ExternalId", ""),

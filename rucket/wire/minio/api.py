@@ -33,6 +33,7 @@ from rucket.wire.admin.api import BODY_SIZE_BYTES_MAX, require_network
 from rucket.wire.admin.documents import JSON
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.minio import (
+    account_info,
     attachments,
     groups,
     policies,
@@ -68,6 +69,7 @@ OPERATION: Final = "MinioAdmin"
 """The operation name for all MinIO admin requests in logs and metrics."""
 
 ROUTES: Final[dict[str, Route]] = {
+    **account_info.ROUTES,
     **attachments.ROUTES,
     **groups.ROUTES,
     **policies.ROUTES,

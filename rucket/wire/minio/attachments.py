@@ -145,10 +145,11 @@ def _group_mapping(call: AdminCall, name: str) -> object:
 def _user_mapping(call: AdminCall, name: str) -> object:
     user = call.subject(USER, name, "ListAttachedUserPolicies")
     call.authorize("ListGroupsForUser", user)
+    groups = [_group_mapping(call, each) for each in group_names_of(call, user)]
     return {
         "user": name,
         "policies": policy_names_of(call, user),
-        "memberOfMappings": [_group_mapping(call, each) for each in group_names_of(call, user)],
+        **({"memberOfMappings": groups} if groups else {}),
     }
 
 

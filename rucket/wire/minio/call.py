@@ -83,8 +83,10 @@ class AdminCall:
         return list(dict.fromkeys(filter(None, self.request.query.get_all(name))))
 
     def document(self, document_type: type[T]) -> T:
-        """Decodes the JSON body."""
-        return decode_document(self.body, document_type)
+        """Decodes the JSON body. As in Go, a field with the value null counts as absent."""
+        fields = decode_document(self.body, dict[str, msgspec.Raw])
+        present = {name: value for name, value in fields.items() if bytes(value) != b"null"}
+        return decode_document(msgspec.json.encode(present), document_type)
 
     def as_iam(self, action: str, **parameters: str) -> Call:
         """Converts this request to a call of the given IAM action."""

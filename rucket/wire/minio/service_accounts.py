@@ -47,6 +47,7 @@ class _NewAccount(msgspec.Struct, rename="camel"):
     name: str = ""
     description: str = ""
     comment: str = ""
+    status: str = ""
     expiration: datetime | None = None
 
 
@@ -120,7 +121,7 @@ def _key(call: AdminCall, action: str, *, needs_admin: bool = False) -> ServiceK
 async def _policy(call: AdminCall, policy: msgspec.Raw) -> bytes | None:
     """Returns the translated policy, an empty value to remove the policy, or None to keep it."""
     document = bytes(policy)
-    if document in (b"", b"null"):
+    if not document:
         return None
     return b"" if is_empty_policy(document) else await to_iam_policy(call, document)
 
@@ -130,6 +131,12 @@ def _expires_ms(expiration: datetime | None) -> int | None:
         return None
     is_unset = expiration == _NEVER or expiration.year == 1
     return 0 if is_unset else expires_ms_of(expiration)
+
+
+def _is_disabled(status: str) -> bool | None:
+    if status not in _IS_DISABLED:
+        raise InvalidArgument("The status must be `on` or `off`.")
+    return _IS_DISABLED[status]
 
 
 async def _add(call: AdminCall) -> object:
@@ -154,6 +161,7 @@ async def _add(call: AdminCall) -> object:
         payload.description or payload.comment,
         await _policy(call, payload.policy),
         expires_ms,
+        _is_disabled(payload.status) or None,
     )
     access = access_of(call.request, "admin:CreateServiceKey")
     authorize_key_id(call.context, access, new_key.access_key_id)
@@ -171,14 +179,12 @@ async def _add(call: AdminCall) -> object:
 async def _update(call: AdminCall) -> None:
     payload = call.document(_AccountChange)
     key = _key(call, "UpdateServiceKey", needs_admin=bool(payload.new_secret_key))
-    if payload.new_status not in _IS_DISABLED:
-        raise InvalidArgument("The status must be `on` or `off`.")
     properties = KeyProperties(
         payload.new_name or None,
         payload.new_description or None,
         await _policy(call, payload.new_policy),
         _expires_ms(payload.new_expiration),
-        _IS_DISABLED[payload.new_status],
+        _is_disabled(payload.new_status),
     )
     secret = payload.new_secret_key or None
     if properties.specified_fields() or secret:

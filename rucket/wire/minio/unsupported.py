@@ -80,7 +80,6 @@ _REPLACEMENTS: Final = (
         "Use `aws sts get-caller-identity` or `rucket admin session revoke`",
     ),
     (r"storageinfo", "MinIO's storage information", "Use `rucket admin device list`"),
-    (r"accountinfo", "MinIO's account information", "Use `rucket admin bucket list`"),
     (
         r"healthinfo|obdinfo|profil|speedtest|inspect-data|force-unlock|license",
         "`mc support` and `mc license`",

@@ -68,6 +68,7 @@ class Exchange:
         remote: the client's address.
         cipher_suite, tls_version: the connection's TLS parameters. Empty without TLS.
         closes_connection: whether this is the last response on the connection.
+        resolved_headers: the headers for the logs, if a source key lost its leading slash.
         form: the parameters of an IAM or STS request.
         trail: collects the authorization decisions. None unless the audit log is on or the client
             requests an explanation.
@@ -92,6 +93,7 @@ class Exchange:
     host_bucket = ""
     bucket_region = b""
     form: Mapping[str, str] = MappingProxyType({})
+    resolved_headers: Mapping[str, str] | None = None
     trail: DecisionTrail | None = None
 
     def __init__(self, context: ServiceContext, scope: Scope, receive: Receive, send: Send) -> None:

@@ -40,6 +40,7 @@ _CLAIMED_KEY: Final = re.compile(
     r"(?:Credential=|AWSAccessKeyId=|^AWS )([A-Za-z0-9_+.@-]{3,128})(?:[/:&]|%2[Ff]|$)"
 )
 _TEXT_LENGTH_MAX: Final = 256
+_EXTRACTED_KEYS_MAX: Final = 1000
 _PATH_LENGTH_MAX: Final = 2048
 _MS_PER_S: Final = 1000
 _RENAME_SOURCE: Final = "x-amz-rename-source"
@@ -201,10 +202,11 @@ def _request(exchange: Exchange) -> dict[str, object]:
         fields["bucket"] = exchange.bucket[:_TEXT_LENGTH_MAX]
         if key := exchange.form_key or ("" if exchange.is_for_control else path_key):
             fields["key"] = key
-    if source := exchange.headers.get("x-amz-copy-source"):
+    headers = exchange.resolved_headers or exchange.headers
+    if source := headers.get("x-amz-copy-source"):
         fields |= _source_fields("copy_source", source)
     if exchange.operation == "RenameObject":
-        source = exchange.headers.get(_RENAME_SOURCE)
+        source = headers.get(_RENAME_SOURCE)
         if source is None:
             with suppress(S3Error):
                 source = headers_from_query(exchange.raw_query).get(_RENAME_SOURCE)
@@ -250,6 +252,9 @@ def _result(exchange: Exchange, duration_s: float) -> dict[str, object]:
     }
     if version_id := dict(exchange.response_headers).get("x-amz-version-id"):
         result["version_id"] = version_id
+    if exchange.trail is not None and exchange.trail.extracted:
+        result["extracted"] = exchange.trail.extracted[:_EXTRACTED_KEYS_MAX]
+        result["extracted_count"] = len(exchange.trail.extracted)
     if exchange.deleted:
         result["deleted"] = exchange.deleted
     return result

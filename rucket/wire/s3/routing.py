@@ -41,6 +41,7 @@ from rucket.wire.s3.operations.buckets import (
 from rucket.wire.s3.operations.copy_object import copy_object
 from rucket.wire.s3.operations.cors_preflight import cors_preflight
 from rucket.wire.s3.operations.deletions import delete_object, delete_objects
+from rucket.wire.s3.operations.extract_archive import extract_archive
 from rucket.wire.s3.operations.get_object import get_object, head_object
 from rucket.wire.s3.operations.get_object_attributes import get_object_attributes
 from rucket.wire.s3.operations.list_object_versions import list_object_versions
@@ -75,6 +76,7 @@ from rucket.wire.s3.operations.resource_tags import (
 )
 from rucket.wire.s3.operations.restore_object import restore_object
 from rucket.wire.s3.protocol.operation import Route
+from rucket.wire.s3.protocol.unsupported_headers import EXTRACT_ARCHIVE, requests_extraction
 from rucket.wire.s3.subresource_routes import DELETE_ROUTES, READ_ROUTES, WRITE_ROUTES
 
 if TYPE_CHECKING:
@@ -170,6 +172,7 @@ _COPY_ROUTES = {
     "UploadPart": Route("UploadPartCopy", upload_part_copy, is_long_running=True),
 }
 _EXTENSIONS = {Level.BUCKET: BUCKET_EXTENSIONS, Level.OBJECT: OBJECT_EXTENSIONS}
+_EXTRACTION = Route("PutObject", extract_archive)
 _PREFLIGHT = Route("PreflightRequest", cors_preflight)
 
 
@@ -192,7 +195,7 @@ _SUBRESOURCES = {
     Level.OBJECT: _words(
         """
         acl annotation append attributes encryption legal-hold renameObject restore retention
-        select tagging torrent uploadId uploads
+        select tagging torrent uploadId uploads lambdaArn
         """
     )
     | {"annotationName": "annotation", "select-type": "select"}
@@ -263,6 +266,8 @@ def find_route(
             _check_object_parameters(method, subresource, query)
         if method == "PUT" and "x-amz-copy-source" in headers:
             return _COPY_ROUTES.get(route.name, route)
+        if EXTRACT_ARCHIVE in headers and route.name == "PutObject":
+            return _EXTRACTION if requests_extraction(headers) else route
     return route
 
 

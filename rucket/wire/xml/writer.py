@@ -114,7 +114,7 @@ def write_list_bucket(
     NextMarker is included only with a delimiter. Otherwise, the client continues from the last key.
 
     Args:
-        restores: the RestoreStatus elements, by key.
+        restores: the optional elements, such as RestoreStatus, by key.
     """
     encode = _key_encoder(url_encoded)
     return document(
@@ -169,14 +169,21 @@ def write_list_versions(
     restore_element: Callable[[ObjectMetadata], str] = lambda _: "",
     *,
     url_encoded: bool,
+    metadata_elements: Sequence[str] = (),
 ) -> bytes:
-    """Renders the ListObjectVersions response."""
+    """Renders the ListObjectVersions response.
+
+    Args:
+        metadata_elements: additional elements for each version, in the order of the page.
+    """
     encode = _key_encoder(url_encoded)
     versions = [
         _version(entry, owners, encode, restore_element)
         for entry in page.entries
         if not isinstance(entry, str)
     ]
+    for index, elements in enumerate(metadata_elements):
+        versions[index] = versions[index].replace("</Version>", f"{elements}</Version>")
     return document(
         "ListVersionsResult",
         f"<Name>{escape(bucket)}</Name>"

@@ -59,6 +59,51 @@ def test_several_directories_are_a_problem_until_it_is_acknowledged(monkeypatch)
     assert unprotected_count("data{1...4}") == 0
 
 
+def test_explicit_settings_override_the_profile_of_either_command() -> None:
+    Path("rucket.toml").write_text(
+        '[server]\nprofile = "minio"\nexpire_uploads = false\nmax_session_s = "12h"'
+    )
+    for server in (_translated().settings.server, load_settings(None, {}).server):
+        assert server.strip_leading_slashes
+        assert (server.expire_uploads, server.max_session_s) == (False, 43_200)
+
+
+@pytest.mark.parametrize(("interval", "interval_s"), [("1.5s", 1.5), ("6h0m0s", 3600)])
+def test_the_variables_for_stale_uploads_apply(interval: str, interval_s: float) -> None:
+    translation = _translated(
+        MINIO_API_STALE_UPLOADS_EXPIRY="1h30m", MINIO_API_STALE_UPLOADS_CLEANUP_INTERVAL=interval
+    )
+    lifecycle = translation.settings.storage.lifecycle
+    assert (lifecycle.idle_upload_s, lifecycle.interval_s) == (5400, interval_s)
+    assert translation.warnings == ()
+    with pytest.raises(ConfigurationError, match="EXPIRY must be a positive duration"):
+        _translated(MINIO_API_STALE_UPLOADS_EXPIRY="24")
+
+
+def test_the_images_default_variables_apply_only_if_their_files_exist(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    secrets = tmp_path / "secrets"
+    secrets.mkdir()
+    monkeypatch.setattr("rucket.config.minio._SECRETS_DIRECTORY", secrets)
+    image = {
+        "MINIO_ROOT_USER_FILE": "access_key",
+        "MINIO_ROOT_PASSWORD_FILE": "secret_key",
+        "MINIO_CONFIG_ENV_FILE": "config.env",
+        "MINIO_KMS_SECRET_KEY_FILE": "kms_master_key",
+    }
+    command = MinioCommand(["data"])
+    older = {"MINIO_ACCESS_KEY": "older", "MINIO_SECRET_KEY": "older-secret"}
+    assert translate(command, image | older).warnings == ()
+    for name in ("access_key", "secret_key"):
+        (secrets / name).write_text("from-a-secret\n")
+    assert translate(command, {}).settings.auth.access_key == "from-a-secret"
+    assert _translated().settings.auth.access_key == "minio"
+    (secrets / "kms_master_key").write_text("key")
+    with pytest.raises(ConfigurationError, match="MINIO_KMS_SECRET_KEY_FILE"):
+        translate(command, image)
+
+
 def test_serve_keeps_its_own_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
     assert has_only_minio_credentials(_ROOT)
     assert not has_only_minio_credentials({"MINIO_REGION": "eu"})

@@ -106,6 +106,7 @@ class Server:
         changes_used_buckets: bool = False,
         allows_unknown_expiry: bool = False,
         keeps_acls: bool = False,
+        uses_server_defaults: bool = False,
     ) -> dict[str, Item]:
         """Imports an archive, and returns the results by kind and name."""
         identities, buckets = read_exports([write_zip(self._directory / "export.zip", files)])
@@ -121,7 +122,11 @@ class Server:
                 allows_unknown_expiry=allows_unknown_expiry,
             ).run()
         BucketImport(
-            destination, report, changes_used_buckets=changes_used_buckets, keeps_acls=keeps_acls
+            destination,
+            report,
+            changes_used_buckets=changes_used_buckets,
+            keeps_acls=keeps_acls,
+            uses_server_defaults=uses_server_defaults,
         ).run(buckets)
         return {f"{item.kind} {item.name}": item for item in report.items}
 

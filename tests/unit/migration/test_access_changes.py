@@ -24,6 +24,17 @@ def test_new_and_empty_buckets_ignore_acls(server, bucket, keeps_acls):
     assert _publishes_uploads(server, bucket) == keeps_acls
 
 
+@pytest.mark.parametrize("opts_out", [False, True])
+@pytest.mark.parametrize("use", ["GET /data", "PUT /data/a", "POST /data/a?uploads"])
+def test_only_buckets_without_data_get_minios_rules_for_keys_and_uploads(server, use, opts_out):
+    request = server.setting.root.request
+    assert server.runner.run(request(*use.split())).status == 200
+    server.run_import({"data/quota.json": {}, "new/quota.json": {}}, uses_server_defaults=opts_out)
+    for bucket, is_empty in (("new", True), ("data", use == "GET /data")):
+        found = server.runner.run(request("GET", f"/_admin/v1/buckets/{bucket}/compatibility"))
+        assert set(json.loads(found.body).values()) == {is_empty and not opts_out}
+
+
 def test_a_used_bucket_is_converted_only_on_request(server):
     files = {"data/quota.json": {}}
     assert _publishes_uploads(server, "data")

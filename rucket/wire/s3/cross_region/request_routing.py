@@ -47,6 +47,7 @@ from rucket.wire.s3.cross_region.upload_routing import (
     regions_of_upload,
     respond_from_upload_region,
 )
+from rucket.wire.s3.objects.leading_slashes import resolve_deletions
 from rucket.wire.s3.objects.object_request import requested_version, with_resolved_version
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, read_delete
@@ -219,7 +220,7 @@ async def _listed_objects(
     invalid entries.
     """
     refs = []
-    for item in read_delete(document).objects:
+    for item in await resolve_deletions(context, bucket.name, read_delete(document).objects):
         with suppress(S3Error):
             check_object_key(item.key)
             version = await look_up_version(context, bucket.name, item.key, item.version_id)

@@ -95,6 +95,8 @@ class BucketDocument(Generic[T]):
         is_empty = configuration in (BucketLoggingStatus(), Tagging())
         stored = None if is_empty else encode_configuration(configuration)
         await buckets.put_configuration(context, bucket, self.name, stored)
+        if isinstance(requested, Tagging) and context.settings.uses_minio_tagging_status:
+            return S3Response()
         return S3Response(self.put_status)
 
 

@@ -9,16 +9,19 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from rucket.model.compatibility import LIKE_S3
 from rucket.model.configurations import Tag, Tagging, TagSet
-from rucket.model.errors import AccessDenied, InvalidArgument
+from rucket.model.errors import AccessDenied, BucketNotEmpty, InvalidArgument
 from rucket.model.names import BUCKET_ARN_PREFIX, REGION_NAME
 from rucket.service.authorization.decision import (
     OBJECT_WRITER,
     OWNER_ENFORCED,
     OWNER_PREFERRED,
     authorize_account,
+    decide_action,
 )
 from rucket.service.authorization.required_actions import TAGS_IN_BODY, rules_for
+from rucket.service.authorization.visible_buckets import is_visible
 from rucket.service.node_versions import await_startup_version
 from rucket.service.s3 import buckets
 from rucket.service.s3.continuation_tokens import make_token, read_token
@@ -58,7 +61,10 @@ async def create_bucket(request: S3Request, context: ServiceContext) -> S3Respon
         headers = {name: headers[name] for name in headers.keys() - {*ACL_HEADERS, _OWNERSHIP}}
     acl, ownership = acl_of_headers(headers, context), _ownership(headers)
     _authorize_creation(request, headers, configuration.location_constraint, tags)
-    if context.settings.new_buckets_ignore_acls:
+    if (
+        context.settings.new_buckets_ignore_acls
+        or context.settings.new_bucket_compatibility != LIKE_S3
+    ):
         await await_startup_version(context)
     await buckets.create_bucket(
         context,
@@ -99,7 +105,18 @@ def _ownership(headers: Mapping[str, str]) -> str:
 async def delete_bucket(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes an empty bucket."""
     assert request.bucket is not None
-    await buckets.delete_bucket(context, operation_access(request, "DeleteBucket"), request.bucket)
+    try:
+        await buckets.delete_bucket(
+            context, operation_access(request, "DeleteBucket"), request.bucket
+        )
+    except BucketNotEmpty as error:
+        if request.headers.get("x-minio-force-delete") != "true":
+            raise
+        raise BucketNotEmpty(
+            "The bucket is not empty, and Rucket does not support MinIO's forced deletion. Delete "
+            "all versions first, for example with `mc rb --force`.",
+            BucketName=request.bucket,
+        ) from error
     return S3Response(status=204)
 
 
@@ -131,7 +148,14 @@ async def list_buckets(request: S3Request, context: ServiceContext) -> S3Respons
         )
     token = request.query.single("continuation-token")
     limit = parse_limit(request.query, "max-buckets", default=BUCKETS_MAX, minimum=1)
-    authorize_account(operation_access(request, "ListBuckets"), f"{BUCKET_ARN_PREFIX}*")
+    access, arn = operation_access(request, "ListBuckets"), f"{BUCKET_ARN_PREFIX}*"
+    is_filtered = (
+        context.settings.filters_bucket_list
+        and not request.requester.is_anonymous
+        and not decide_action(access, arn).is_allowed
+    )
+    if not is_filtered:
+        authorize_account(access, arn)
     page = await buckets.list_buckets(
         context,
         request.requester,
@@ -139,7 +163,10 @@ async def list_buckets(request: S3Request, context: ServiceContext) -> S3Respons
         region=region,
         after=read_token(token) if token else "",
         limit=limit,
+        is_visible=lambda bucket: not is_filtered or is_visible(access, bucket),
     )
+    if is_filtered and not (page.buckets or token or region or request.query.get("prefix")):
+        authorize_account(access, arn)  # As on MinIO, a user without any bucket is refused.
     return xml_response(
         write_list_all_my_buckets(
             request.requester.canonical_id,

@@ -21,6 +21,7 @@ from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.commands import DeleteCondition
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.timestamps import parse_http_date
+from rucket.wire.s3.objects.leading_slashes import resolve_deletions
 from rucket.wire.s3.objects.object_request import (
     bucket_of,
     bypasses_governance,
@@ -119,9 +120,10 @@ async def delete_objects(request: S3Request, context: ServiceContext) -> S3Respo
     if request.requester.is_anonymous and not bucket.configurations:
         raise AccessDenied
     requested = read_delete(await read_small_body(request.body, DELETE_SIZE_BYTES_MAX))
+    items = await resolve_deletions(context, bucket.name, requested.objects)
     outcomes: dict[int, objects.DeletedObject | S3Error] = {}
     deletions: dict[int, Deletion] = {}
-    for position, item in enumerate(requested.objects):
+    for position, item in enumerate(items):
         try:
             deletions[position] = await _deletion(request, context, bucket, item)
         except S3Error as error:
@@ -131,7 +133,7 @@ async def delete_objects(request: S3Request, context: ServiceContext) -> S3Respo
             await context.tasks.sleep(0)
     deleted = await objects.delete_objects(context, bucket, list(deletions.values()))
     outcomes.update(zip(deletions, deleted, strict=True))
-    results = [(item, outcomes[position]) for position, item in enumerate(requested.objects)]
+    results = [(item, outcomes[position]) for position, item in enumerate(items)]
     response = xml_response(write_delete(results, message_of, is_quiet=requested.is_quiet))
     if LOGGING in bucket.configurations or request.trail is not None:
         response.deleted = [

@@ -12,6 +12,7 @@ from rucket.service.s3.version_listing import BEFORE_ALL, ListedVersion, Version
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import applied_position
 from rucket.state.version_aliases import resolve_version_id
+from rucket.wire.s3.objects.listed_metadata import version_elements, wants_metadata
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.listings import (
     owners_of,
@@ -55,6 +56,7 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
     versions = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
     owners = owners_of(context, request.requester, {each.metadata.owner_id for each in versions})
     now_ms = request.received_ms if wants_restore_status(request) else None
+    described = versions if wants_metadata(request) else []
     return xml_response(
         write_list_versions(
             bucket.name,
@@ -64,6 +66,7 @@ async def list_object_versions(request: S3Request, context: ServiceContext) -> S
             version_id_marker or "",
             lambda metadata: "" if now_ms is None else restore_element(metadata, now_ms),
             url_encoded=url_encoded,
+            metadata_elements=await version_elements(request, context, bucket, described),
         )
     )
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import InvalidArgument
 from rucket.service.s3 import listing
 from rucket.service.s3.continuation_tokens import make_token, read_token
+from rucket.wire.s3.objects.listed_metadata import object_elements, wants_metadata
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import may_see_owners
 from rucket.wire.s3.protocol.listings import (
@@ -19,6 +20,8 @@ from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_respons
 from rucket.wire.xml.writer import write_list_bucket, write_list_bucket_v2
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
 
@@ -30,11 +33,9 @@ async def list_objects(request: S3Request, context: ServiceContext) -> S3Respons
     url_encoded = parse_url_encoding(request.query)
     page = await listing.list_objects(context, query)
     owners = _owners(request, context, page)
-    restores = await context.index.resolve(
-        restore_elements, request, context, bucket.bucket_id, page.objects
-    )
+    optional = await _optional_elements(request, context, bucket, page)
     return xml_response(
-        write_list_bucket(bucket.name, query, page, owners, restores, url_encoded=url_encoded)
+        write_list_bucket(bucket.name, query, page, owners, optional, url_encoded=url_encoded)
     )
 
 
@@ -66,15 +67,26 @@ async def list_objects_v2(request: S3Request, context: ServiceContext) -> S3Resp
             query,
             page,
             _owners(request, context, page) if with_owner else {},
-            await context.index.resolve(
-                restore_elements, request, context, bucket.bucket_id, page.objects
-            ),
+            await _optional_elements(request, context, bucket, page),
             url_encoded=url_encoded,
             token=token,
             next_token=None if page.next_after is None else make_token(page.next_after),
             start_after=start_after,
         )
     )
+
+
+async def _optional_elements(
+    request: S3Request, context: ServiceContext, bucket: BucketInfo, page: listing.ObjectPage
+) -> Mapping[str, str]:
+    """Returns the restore status and the metadata by key, if the client has requested them."""
+    restores = await context.index.resolve(
+        restore_elements, request, context, bucket.bucket_id, page.objects
+    )
+    if not wants_metadata(request):
+        return restores
+    elements = await object_elements(request, context, bucket, [key for key, _ in page.objects])
+    return {key: restores.get(key, "") + text for key, text in elements.items()}
 
 
 def _query(request: S3Request, bucket: BucketInfo, after: str) -> listing.ListingQuery:

@@ -108,7 +108,12 @@ async def upload_part(request: S3Request, context: ServiceContext) -> S3Response
     )
     template = upload.template
     is_locked = template.retention is not None or template.legal_hold
-    await check_contents(request, "UploadPart", is_locked=is_locked, upload=upload)
+    await check_contents(
+        request,
+        "UploadPart",
+        is_locked=is_locked and context.settings.requires_lock_checksums,
+        upload=upload,
+    )
     check_customer_key(request, context.settings, template.encryption)
     body = ChecksummedBody(request.body, stored_algorithm(upload))
     encryption = encryption_of_read(request, context)

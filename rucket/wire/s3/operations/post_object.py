@@ -19,6 +19,7 @@ from rucket.service.s3.new_objects import new_metadata
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.s3.objects.form_upload import FormFile, FormUpload
+from rucket.wire.s3.objects.leading_slashes import resolve_key
 from rucket.wire.s3.objects.object_reading import write_response_headers
 from rucket.wire.s3.objects.object_request import bucket_of, describe_object, write_condition
 from rucket.wire.s3.objects.post_policy import authenticate_form, check_form_policy
@@ -73,7 +74,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
     for name, value in fields.items():
         if name not in _SIGNED_FIELDS:
             fields[name] = value.replace(_FILE_NAME, form.file_name)
-    key = check_object_key(fields["key"])
+    key = await resolve_key(context, request.bucket or "", check_object_key(fields["key"]))
     epoch = context.index.read(authorization_epoch)
     requester = authenticate_form(context, fields)
     size_range = check_form_policy(
@@ -166,7 +167,7 @@ def _headers(fields: Mapping[str, str]) -> dict[str, str]:
     """
     headers = {}
     for name, value in fields.items():
-        if name in _HEADERS or name[:6] == "x-amz-":
+        if name in _HEADERS or name.startswith(("x-amz-", "x-minio-")):
             # User metadata may contain any text, because it is encoded on output.
             if not (is_header_value(value) or name.startswith(PREFIX)):
                 raise InvalidArgument(

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Stores the request body as the new current version of an object."""
-    bucket, metadata = await _check(request, context)
+    bucket, metadata = await check_put(request, context)
     body = ChecksummedBody(request.body)
     encryption = await encryption_of_write(request, context, bucket)
     key, condition = key_of(request), write_condition(request.headers)
@@ -50,7 +50,7 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
         assert guard is not None, "only a request with a guard can be renewed"
         reauthenticated = msgspec.structs.replace(request, requester=guard.authenticate())
         default = bucket.configurations.get(BUCKET_CONFIGURATION)
-        bucket, renewed_metadata = await _check(reauthenticated, context)
+        bucket, renewed_metadata = await check_put(reauthenticated, context)
         if bucket.configurations.get(BUCKET_CONFIGURATION) == default:
             return WritePlan(bucket, renewed_metadata, encryption)
         return WritePlan(
@@ -70,10 +70,14 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
     return S3Response(headers=headers)
 
 
-async def _check(request: S3Request, context: ServiceContext) -> tuple[BucketInfo, ObjectMetadata]:
+async def check_put(
+    request: S3Request, context: ServiceContext
+) -> tuple[BucketInfo, ObjectMetadata]:
     """Authorizes and validates the request, without reading its body."""
     bucket = await context.index.resolve(bucket_of, context, request, "PutObject")
     metadata = new_metadata(context, bucket, request.requester, describe_object(request, context))
     is_locked = metadata.retention is not None or LEGAL_HOLD in request.headers
-    await check_contents(request, "PutObject", is_locked=is_locked)
+    await check_contents(
+        request, "PutObject", is_locked=is_locked and context.settings.requires_lock_checksums
+    )
     return bucket, metadata

@@ -11,6 +11,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.wire.s3.protocol.unsupported_headers import EXTRACT_ARCHIVE
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -58,4 +60,5 @@ def may_skip_barrier(raw_query: bytes, headers: Mapping[str, str]) -> bool:
         and len(length) <= _LENGTH_DIGITS_MAX
         and int(length) <= PROVISIONAL_BODY_BYTES_MAX
         and _READING_HEADERS.isdisjoint(headers)
+        and EXTRACT_ARCHIVE not in headers
     )

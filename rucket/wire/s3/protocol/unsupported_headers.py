@@ -60,10 +60,21 @@ _CONDITIONAL_WRITES = frozenset(
 )
 _DELETE_OPERATION = "DeleteObject"
 _FORCE_DELETE = "x-minio-force-delete"
+_MINIO_PREFIX = "x-minio-"
+_HANDLED_MINIO_HEADERS = frozenset({_FORCE_DELETE, "x-minio-force-create"})
+EXTRACT_ARCHIVE = "x-amz-meta-snowball-auto-extract"
 _CONDITIONS_ON_READS = {
     "if-modified-since": "If-Modified-Since",
     "if-unmodified-since": "If-Unmodified-Since",
 }
+
+
+def requests_extraction(headers: Mapping[str, str]) -> bool:
+    """Whether an upload is an archive to extract. A replica of a stored archive stays intact."""
+    return (
+        headers.get(EXTRACT_ARCHIVE, "").lower() == "true"
+        and headers.get("x-amz-replication-status", "").upper() != "REPLICA"
+    )
 
 
 def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str, str]) -> None:
@@ -79,11 +90,7 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
         return
     if operation in _CONDITIONAL_WRITES or operation == _DELETE_OPERATION:
         _refuse_unsupported_conditions(operation, headers)
-    if operation == _DELETE_OPERATION and headers.get(_FORCE_DELETE) == "true":
-        raise OperationNotImplemented(
-            "Rucket does not support `mc rm --purge`. Use `mc rm --recursive --versions --force`.",
-            Header=_FORCE_DELETE,
-        )
+    _refuse_minio_headers(operation, headers)
     if _RENAME_SOURCE in headers and operation != _RENAME_OPERATION:
         raise _not_implemented(_RENAME_SOURCE)
     if operation == "CopyObject" and _COPY_SOURCE_RANGE in headers:
@@ -97,6 +104,26 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
             server_side_encryption.check_encryption_header(method, operation, value)
         else:
             _check(method, name, value)
+
+
+def _refuse_minio_headers(operation: str, headers: Mapping[str, str]) -> None:
+    if operation == _DELETE_OPERATION and headers.get(_FORCE_DELETE) == "true":
+        raise OperationNotImplemented(
+            "Rucket does not support `mc rm --purge`. Use `mc rm --recursive --versions --force`.",
+            Header=_FORCE_DELETE,
+        )
+    if operation in {"CreateMultipartUpload", "PostObject"} and requests_extraction(headers):
+        raise OperationNotImplemented(
+            "Rucket extracts an archive only if you upload it in a single PutObject request.",
+            Header=EXTRACT_ARCHIVE,
+        )
+    if _MINIO_PREFIX not in "\n".join(headers):  # a single search, because most requests have none
+        return
+    for name in sorted(headers.keys() - _HANDLED_MINIO_HEADERS):
+        if name.startswith(_MINIO_PREFIX) and headers[name] != "false":
+            raise OperationNotImplemented(
+                f"Rucket does not support MinIO's extension {name[:100]}.", Header=name
+            )
 
 
 def _refuse_unsupported_conditions(operation: str, headers: Mapping[str, str]) -> None:

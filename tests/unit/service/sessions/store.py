@@ -88,6 +88,9 @@ class Result:
         assert text is not None, self.answer.body
         return text
 
+    def texts(self, name: str) -> list[str]:
+        return [each.text or "" for each in self.answer.xml.iterfind(f".//{{*}}{name}")]
+
     @property
     def code(self) -> str:
         return "ok" if self.answer.status < 300 else self["Code"]

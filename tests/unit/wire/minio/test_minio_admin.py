@@ -131,7 +131,30 @@ def test_no_route_is_open_to_a_requester_without_permissions(store: Store) -> No
         body = {"secretKey": _SECRET, "policies": [name], "group": name, "targetUser": name}
         for caller in (eve, store.alice, store.nobody):
             results = {route: _call(caller, f"{route}?{query}", body) for route in ROUTES}
-            assert results == dict.fromkeys(ROUTES, "AccessDenied")
+            own = results.pop("GET accountinfo")
+            assert own == "AccessDenied" if caller is store.nobody else own["Buckets"] is None
+            assert results == dict.fromkeys(results, "AccessDenied")
+
+
+def test_account_information_shows_only_what_the_requester_may_read(store: Store) -> None:
+    for name, reads, objects in (("readwrite", True, 2), ("writeonly", False, 0)):
+        info = _call(_user(store, name, name), "GET accountinfo")
+        (bucket,) = info["Buckets"]
+        assert (info["AccountName"], bucket["objects"]) == (name, objects)
+        assert bucket["access"] == {"read": reads, "write": True}
+    info = _call(store.root.session(Policy=reading("a/")), "GET accountinfo")
+    assert (info["Buckets"], len(info["Policy"]["Statement"])) == (None, 1)
+
+
+def test_null_fields_count_as_absent(store: Store) -> None:
+    body = dict.fromkeys(("accessKey", "secretKey", "policy", "name", "targetUser", "status"))
+    key = _call(store.root, "PUT add-service-account", body)["credentials"]
+    assert Caller(store, key["accessKey"], key["secretKey"]).get() == "ok"
+    assert _call(store.root, "PUT set-bucket-quota?bucket=data", {"size": 9, "rate": None}) == "ok"
+
+
+def test_a_service_account_can_be_created_disabled(store: Store) -> None:
+    assert _service_account(store, "", status="off").get() == "InvalidAccessKeyId"
 
 
 def test_iam_permissions_do_not_lead_to_admin_actions(store: Store) -> None:

@@ -1,6 +1,5 @@
 """Buckets that accept and ignore ACLs, and the conversion of existing buckets."""
 
-import asyncio
 import json
 from dataclasses import replace
 
@@ -12,18 +11,10 @@ from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket
 from tests.unit.fakes import BOB, ROOT
 from tests.unit.in_process_client import Client
-from tests.unit.service.sessions.store import Store, policy
+from tests.unit.service.sessions.store import policy
 
 _PUBLIC = {"x-amz-acl": "public-read-write"}
 _CONVERT = "/_admin/v1/buckets/data/ignore-acls"
-
-
-@pytest.fixture
-def store():
-    with asyncio.Runner() as runner:
-        created = Store(runner)
-        yield created
-        created.node.tasks.close()
 
 
 def _send(caller, method, target, headers, body=b""):

@@ -1,0 +1,45 @@
+"""The MinIO behaviors that affect stored data.
+
+Each bucket records them, so that a change to the server's settings never hides or removes the data
+of an existing bucket.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.configurations import Configuration, encode_configuration, find_configuration
+from rucket.model.feature_versions import COMPATIBILITY_VERSION
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
+
+COMPATIBILITY: Final = "compatibility"
+"""The key in `BucketInfo.configurations`. The S3 API neither shows nor changes this document."""
+
+
+class BucketCompatibility(Configuration, frozen=True):
+    """The ways in which a bucket behaves like MinIO instead of S3.
+
+    Attributes:
+        strip_leading_slashes: Whether the key ``/a`` addresses the object ``a``.
+        expire_uploads: Whether idle multipart uploads are aborted without a lifecycle rule.
+    """
+
+    strip_leading_slashes: bool = False
+    expire_uploads: bool = False
+
+
+LIKE_S3: Final = BucketCompatibility()
+
+
+def compatibility_of(bucket: BucketInfo) -> BucketCompatibility:
+    """Returns the behaviors that a bucket has recorded."""
+    return find_configuration(bucket, COMPATIBILITY, BucketCompatibility) or LIKE_S3
+
+
+def compatibility_documents(wanted: BucketCompatibility, cluster_version: int) -> dict[str, bytes]:
+    """Returns the configurations that give a new bucket these behaviors, if all nodes have them."""
+    if wanted == LIKE_S3 or cluster_version < COMPATIBILITY_VERSION:
+        return {}
+    return {COMPATIBILITY: encode_configuration(wanted)}

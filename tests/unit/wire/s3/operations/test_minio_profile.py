@@ -1,0 +1,189 @@
+"""The behaviors of the MinIO profile, and their absence from existing buckets."""
+
+import json
+
+import pytest
+
+from rucket.jobs.lifecycle import LifecyclePass
+from rucket.model.compatibility import BucketCompatibility
+from rucket.observe.job_metrics import LifecycleMetrics
+from rucket.service.declarations.applying import apply_declarations
+from rucket.service.declarations.plan import Declarations, DeclaredBucket
+from rucket.service.sessions.key_rotation import SessionKeys
+from tests.unit.service.sessions.store import HOUR_MS, policy, reading
+from tests.unit.wire.audited_world import World
+
+_BOTH = BucketCompatibility(strip_leading_slashes=True, expire_uploads=True)
+_PATH = "/_admin/v1/buckets/data/compatibility"
+_DAY_S = 86_400
+
+
+def _convert(store, **change):
+    assert store.root.request("PATCH", _PATH, json.dumps(change).encode()).code == "ok"
+
+
+def _delete(caller, key):
+    body = f"<Delete><Object><Key>{key}</Key></Object></Delete>".encode()
+    return caller.request("POST", "/data?delete", body)
+
+
+def _uploads_after(store, hours, bucket="data"):
+    store.advance(hours * HOUR_MS)
+    store.runner.run(LifecyclePass(store.gateway, LifecycleMetrics()).run())
+    return store.root.request("GET", f"/{bucket}?uploads").texts("Key")
+
+
+def test_only_new_buckets_get_the_behaviors_and_they_keep_them(store):
+    store.restart(new_bucket_compatibility=_BOTH)
+    store.root.request("PUT", "/new")
+    store.root.request("PUT", "/data")
+    declared = Declarations((DeclaredBucket("declared"), DeclaredBucket("data")))
+    store.runner.run(apply_declarations(store.gateway, declared))
+    for settings in ({"new_bucket_compatibility": _BOTH}, {}):
+        store.restart(**settings)
+        for bucket, key, uploads in (("new", "x", ()), ("declared", "x", ()), ("data", "/x", "u")):
+            store.root.request("PUT", f"/{bucket}//x", b"x")
+            store.root.request("POST", f"/{bucket}/u?uploads")
+            assert store.root.request("GET", f"/{bucket}")["Key"] == key
+            assert set(_uploads_after(store, 25, bucket)) == set(uploads)
+
+
+def test_nothing_is_recorded_before_the_upgrade_is_finalized(store, monkeypatch):
+    for module in ("s3.buckets", "node_versions"):
+        monkeypatch.setattr(f"rucket.service.{module}.cluster_version", lambda _: 5)
+    store.restart(new_bucket_compatibility=_BOTH)
+    store.root.request("PUT", "/new")
+    store.root.request("PUT", "/new//x", b"x")
+    assert store.root.request("GET", "/new")["Key"] == "/x"
+    assert store.root.request("PATCH", _PATH, b"{}").answer.status == 400
+
+
+@pytest.mark.parametrize("spelling", ["/{}/1", "//{}//1", "%2F{}/1"])
+@pytest.mark.parametrize(("folder", "expected"), [("a", "ok"), ("b", "AccessDenied")])
+def test_policies_apply_to_the_stored_key(store, spelling, folder, expected):
+    _convert(store, strip_leading_slashes=True)
+    denial = {"Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::data/b/*"}
+    app = store.user("app", policy({"Action": "s3:*", "Resource": "*"}, denial))
+    key = spelling.format(folder)
+    results = [
+        app.get(key),
+        app.request("PUT", "/data/c", **{"x-amz-copy-source": f"/data/{key}"}).code,
+        app.request("PUT", "/data/d?renameObject", **{"x-amz-rename-source": f"data/{key}"}).code,
+        app.request("POST", f"/data/{key}?uploads").code,
+        app.request("DELETE", f"/data/{key}").code,
+        app.put(key),
+        *(_delete(app, key.replace("%2F", "/")).texts("Code") or ["ok"]),
+    ]
+    assert set(results) == {expected}
+    remaining = ["b/1", "c", "d"] if expected == "ok" else ["a/1", "b/1"]
+    assert store.root.request("GET", "/data").texts("Key") == remaining
+
+
+def test_conditions_see_the_stored_key_of_a_copy_source(store):
+    _convert(store, strip_leading_slashes=True)
+    condition = {"StringNotLike": {"s3:x-amz-copy-source": "data/b/*"}}
+    app = store.user("app", policy({"Action": "s3:*", "Resource": "*", "Condition": condition}))
+    for source, expected in (("data//a/1", "ok"), ("data//b/1", "AccessDenied")):
+        assert app.request("PUT", "/data/c", **{"x-amz-copy-source": source}).code == expected
+
+
+def test_keys_and_uploads_that_were_stored_with_a_slash_stay_reachable(store):
+    store.root.request("PUT", "/data//a/1", b"literal")
+    upload_id = store.root.request("POST", "/data//u?uploads")["UploadId"]
+    _convert(store, strip_leading_slashes=True)
+    assert store.root.request("GET", "/data//a/1").answer.body == b"literal"
+    assert store.root.put(f"/u?partNumber=1&uploadId={upload_id}") == "ok"
+    _delete(store.root, "/a/1")
+    assert store.root.request("GET", "/data").texts("Key") == ["a/1", "b/1"]
+
+
+async def test_the_audit_log_names_the_stored_keys():
+    world = World()
+    await world.root.request("PUT", "/data")
+    await world.root.request("PATCH", _PATH, b'{"strip_leading_slashes": true}')
+    await world.root.request("PUT", "/data//b", b"", {"x-amz-copy-source": "/data//a"})
+    request = (await world.requests())[-1]["request"]
+    assert (request["key"], request["copy_source"]) == ("b", "/data/a")
+
+
+def test_an_upload_expires_only_if_it_is_idle_and_has_no_rule(store):
+    _convert(store, expire_uploads=True)
+    rule = (
+        b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix>ruled</Prefix>"
+        b"<AbortIncompleteMultipartUpload><DaysAfterInitiation>7</DaysAfterInitiation>"
+        b"</AbortIncompleteMultipartUpload></Rule></LifecycleConfiguration>"
+    )
+    assert store.root.request("PUT", "/data?lifecycle", rule).code == "ok"
+    for key in ("ruled", "idle", "busy"):
+        upload_id = store.root.request("POST", f"/data/{key}?uploads")["UploadId"]
+    assert _uploads_after(store, 23) == ["busy", "idle", "ruled"]
+    store.root.put(f"busy?partNumber=1&uploadId={upload_id}")
+    assert _uploads_after(store, 2) == ["busy", "ruled"]
+    store.restart(idle_upload_s=0)
+    assert _uploads_after(store, 200) == ["busy"]
+    store.restart()
+    assert _uploads_after(store, 0) == []
+
+
+def test_a_restricted_user_pages_through_the_accessible_buckets(store):
+    for name in ("hidden", "logs", "private"):
+        store.root.request("PUT", f"/{name}")
+    below = {"StringLike": {"s3:prefix": "pri*"}}
+    document = policy(
+        {"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::data"},
+        {"Action": "s3:GetBucketLocation", "Resource": "arn:aws:s3:::logs"},
+        {"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::private", "Condition": below},
+    )
+    app = store.user("app", document)
+    assert app.request("GET", "/").code == "AccessDenied"
+    store.restart(filters_bucket_list=True)
+    first = app.request("GET", "/?max-buckets=1")
+    second = app.request("GET", f"/?continuation-token={first['ContinuationToken']}")
+    assert (first.texts("Name"), second.texts("Name")) == (["data"], ["logs"])
+    assert app.request("GET", "/?prefix=pri").texts("Name") == []
+    for caller in (store.nobody, store.user("none"), app.session(Policy=reading(""))):
+        assert caller.request("GET", "/").code == "AccessDenied"
+
+
+@pytest.mark.parametrize("arn", ["arn:aws:iam::123456789012:role/dummy", "arn:aws:s3:::data/*"])
+def test_a_placeholder_role_gives_only_the_callers_permissions(store, arn):
+    app = store.user("app", reading("a/"))
+    assert app.assume(arn) != "ok"
+    store.restart(accepts_placeholder_roles=True)
+    session = app.session(RoleArn=arn)
+    assert (session.get("a/1"), session.get("b/1")) == ("ok", "AccessDenied")
+
+
+def test_a_missing_role_in_a_local_account_is_not_a_placeholder(store):
+    store.restart(accepts_placeholder_roles=True)
+    for caller in (store.user("app"), store.alice):
+        assert caller.assume(f"arn:aws:iam::{store.account}:role/deleted") == "AccessDenied"
+        assert caller.assume(f"arn:aws:iam:{store.account}:role/typo") == "ValidationError"
+
+
+def test_a_long_session_outlives_key_rotations_and_then_expires(store):
+    app = store.user("app", reading(""))
+    assert app.call("AssumeRole", DurationSeconds=_DAY_S).code == "ValidationError"
+    store.restart(max_session_s=100 * _DAY_S)
+    session = app.session(DurationSeconds=100 * _DAY_S)
+    for expected in ("ok", "ok", "ok", "ExpiredToken"):
+        store.advance(31 * 24 * HOUR_MS)
+        store.runner.run(SessionKeys(store.gateway).maintain())
+        assert session.get() == expected
+
+
+@pytest.mark.parametrize("status", [200, 204])
+def test_the_status_of_bucket_tagging_follows_the_setting(store, status):
+    store.restart(uses_minio_tagging_status=status == 200)
+    body = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
+    assert store.root.request("PUT", "/data?tagging", body).answer.status == status
+
+
+@pytest.mark.parametrize(("is_required", "code"), [(True, "InvalidRequest"), (False, "ok")])
+def test_a_locked_upload_needs_a_checksum_only_if_the_setting_requires_it(store, is_required, code):
+    store.restart(requires_lock_checksums=is_required)
+    store.root.request("PUT", "/vault", **{"x-amz-bucket-object-lock-enabled": "true"})
+    lock = {"x-amz-object-lock-legal-hold": "ON"}
+    upload_id = store.root.request("POST", "/vault/a?uploads", **lock)["UploadId"]
+    part = store.root.request("PUT", f"/vault/a?partNumber=1&uploadId={upload_id}", b"x")
+    assert store.root.request("PUT", "/vault/a", b"x", **lock).code == part.code == code

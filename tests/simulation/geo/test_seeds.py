@@ -11,7 +11,7 @@ from tests.simulation.geo.run import RegionsFailedError, run_seed
 from tests.simulation.geo.sabotage import PLANTED_BUGS
 from tests.simulation.tiers import slow_except
 
-SEEDS = (4, 8, 13, 17)
+SEEDS = (8, 13, 14, 17)
 SEEDS_FOR_BUGS = range(40)
 FOUND_SOON = {
     "deletions are forgotten once others have heard of them": 3,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from rucket.wire.s3.extensions.imports import operations as imports
 from rucket.wire.s3.extensions.object_metadata import get_metadata, put_metadata, revert_object
 from rucket.wire.s3.extensions.prefixes import empty_prefix, get_prefix_usage
 from rucket.wire.s3.extensions.restores import restore_prefix
 from rucket.wire.s3.extensions.share_links import create_share_link
 from rucket.wire.s3.extensions.transfers import transfer_object
-from rucket.wire.s3.imports import operations as imports
 from rucket.wire.s3.protocol.operation import Route
 
 BUCKET_EXTENSIONS: Final = {

@@ -12,6 +12,7 @@ from rucket.service.s3.prefix_scan import Cursor
 from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.s3.extensions.restore_times import format_restore_time, parse_restore_time
 from tests.support.object_import import DATE_MS, version
+from tests.unit.wire.s3.extensions.imports.destination import Destination
 from tests.unit.wire.s3.extensions.requests import (
     AWKWARD_KEYS,
     call,
@@ -27,7 +28,6 @@ from tests.unit.wire.s3.extensions.requests import (
     user_without,
     write_before_next_commit,
 )
-from tests.unit.wire.s3.imports.destination import Destination
 
 _RESTORE = "/data?x-rucket-restore"
 

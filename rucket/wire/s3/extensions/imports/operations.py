@@ -29,10 +29,14 @@ from rucket.service.imports.uploads import find_pieces, upload_template
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.ingest import ingest
 from rucket.service.s3.multipart import create_upload
+from rucket.wire.s3.extensions.imports.batch_body import BatchBody, VersionPayload
+from rucket.wire.s3.extensions.imports.validation import (
+    check_change,
+    decode_document,
+    stored_headers,
+)
+from rucket.wire.s3.extensions.imports.verification import Section, verify_sections
 from rucket.wire.s3.extensions.responses import json_response
-from rucket.wire.s3.imports.batch_body import BatchBody, VersionPayload
-from rucket.wire.s3.imports.validation import check_change, decode_document, stored_headers
-from rucket.wire.s3.imports.verification import Section, verify_sections
 from rucket.wire.s3.objects.object_request import key_of
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.checksums import parse_algorithm

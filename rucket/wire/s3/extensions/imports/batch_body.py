@@ -16,11 +16,11 @@ from rucket.model.imports import (
     PutVersion,
 )
 from rucket.service.s3.ingest import SMALL_SIZE_BYTES_MAX
-from rucket.wire.s3.imports.validation import decode_document
-from rucket.wire.s3.imports.verification import SectionHasher, verify_sections
+from rucket.wire.s3.extensions.imports.validation import decode_document
+from rucket.wire.s3.extensions.imports.verification import SectionHasher, verify_sections
 
 if TYPE_CHECKING:
-    from rucket.wire.s3.imports.verification import Verified
+    from rucket.wire.s3.extensions.imports.verification import Verified
     from rucket.wire.s3.protocol.checksums import Hasher
     from rucket.wire.s3.protocol.operation import Body
 

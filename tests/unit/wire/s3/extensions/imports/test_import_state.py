@@ -19,7 +19,7 @@ from tests.unit.in_process_client import Client
 from tests.unit.jobs.region_pair import Gauges
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import Interrupted
-from tests.unit.wire.s3.imports.destination import Destination
+from tests.unit.wire.s3.extensions.imports.destination import Destination
 
 REFUSED = "InvalidBucketState"
 

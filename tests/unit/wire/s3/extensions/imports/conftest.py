@@ -3,7 +3,7 @@ from dataclasses import replace
 import pytest
 
 from tests.unit.fakes import Node
-from tests.unit.wire.s3.imports.destination import Destination
+from tests.unit.wire.s3.extensions.imports.destination import Destination
 
 
 @pytest.fixture

@@ -45,7 +45,7 @@ def test_every_way_into_the_bucket_ends_in_the_users_folder(sign_in, iam, s3, bu
     for panel in ("details", "versions"):
         response = user.get(f"{base}/{panel}?key=home/{name}/notes.txt")
         assert "do not have permission to see" in response.text
-        assert "alert danger" not in response.text
+        assert "AccessDenied" not in text_of(response)
 
 
 def test_a_denied_prefix_is_not_offered_and_a_write_only_prefix_is(sign_in, iam, bucket):

@@ -21,9 +21,8 @@ from loadtests.bench.servers.postgres import RucketOnPostgres, find_postgres
 from loadtests.bench.servers.rucket import LEADER, Rucket
 from loadtests.bench.store import Store
 from loadtests.bench.throughput import throughput_result
-from loadtests.bench.units import MIB, parse_pattern
+from loadtests.bench.units import MIB, number_between, parse_pattern
 from loadtests.bench.workloads import GetObjects, PutObjects, Workload
-from rucket_platform.command_line import number_between
 from rucket_platform.faults.processes import Role, processes_with_role
 from rucket_platform.reports.content import Cell, Verdict
 

@@ -24,7 +24,7 @@ _AS_NOBODY = ("setpriv", f"--reuid={_NOBODY_ID}", f"--regid={_NOBODY_ID}", "--cl
 
 
 def find_postgres() -> Path:
-    """Return the `postgres` executable on the PATH, or else the newest one that Debian installed."""
+    """Return the `postgres` executable on the PATH, or else the newest Debian version."""
     installed = Path("/usr/lib/postgresql").glob("*/bin/postgres")
     found = shutil.which("postgres") or max(installed, default=None)
     if found is None:

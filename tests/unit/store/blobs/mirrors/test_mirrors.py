@@ -17,6 +17,7 @@ from rucket.disk.os_file import OsFile
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.mirrors.mirror_format import PENDING, STATE_OFFSET_BYTES
 from rucket.store.blobs.mirrors.mirror_inspection import (
     check_mirrors,

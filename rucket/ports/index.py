@@ -237,6 +237,13 @@ class IndexReader(Protocol):
         """
         return work(*arguments, **keywords)
 
+    def has_current_lookups(self) -> bool:
+        """Whether a lookup in a large table sees every committed write without a read barrier.
+
+        After such a lookup succeeds, the small tables have reached its authorization epoch.
+        """
+        return False
+
     def disk_usage(self) -> IndexDiskUsage | None:
         """Returns the disk usage, or None if this reader has no access to the index files."""
         return None

@@ -83,6 +83,7 @@ from rucket.wire.s3.protocol.request_observer import (
     RequestReport,
 )
 from rucket.wire.s3.protocol.unsupported_headers import refuse_unsupported_headers
+from rucket.wire.s3.provisional_reads import is_plain_object_read, provisional_reads
 from rucket.wire.s3.requester_check import confirm_requester
 from rucket.wire.s3.routing import PREFLIGHT, find_route
 from rucket.wire.s3.slow_responses import KEEPALIVE_INTERVAL_S, respond_with_keepalive
@@ -152,6 +153,7 @@ class _S3Application:
             context.settings.notification_targets or context.settings.records_requesters
         )
         self._health = HealthChecks(context)
+        self._provisional_reads = provisional_reads(context)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         exchange = Exchange(self._context, scope, receive, send)
@@ -259,6 +261,10 @@ class _S3Application:
         ):
             await try_to_catch_up(self._context)
         elif cluster is not None and not self._is_local_read(exchange, target.bucket):
+            reads = self._provisional_reads
+            if reads is not None and is_for_s3 and is_plain_object_read(exchange, target):
+                attempt = partial(self._serve_s3_operation, exchange, target)
+                return await reads.serve(attempt, partial(self._forget_attempt, exchange))
             await cluster.read_barrier()
         if exchange.is_for_website:
             return await self._serve_website(exchange, target)
@@ -335,15 +341,18 @@ class _S3Application:
                 except S3Error:
                     if guard.is_accepted:
                         raise
-                exchange.access_key_id = exchange.requester_id = ""
-                if exchange.trail is not None:
-                    exchange.trail.clear()
-                if self._audit is not None:  # Discard the audit data of the provisional attempt.
-                    self._audit.begin(exchange)
+                self._forget_attempt(exchange)
             await cluster.read_barrier()
         return await self._serve_s3_operation(
             exchange, target, self._put_guard(exchange, is_provisional=False)
         )
+
+    def _forget_attempt(self, exchange: Exchange) -> None:
+        exchange.access_key_id = exchange.requester_id = ""
+        if exchange.trail is not None:
+            exchange.trail.clear()
+        if self._audit is not None:  # Discard the audit data of the provisional attempt.
+            self._audit.begin(exchange)
 
     def _put_guard(self, exchange: Exchange, *, is_provisional: bool) -> PutGuard | None:
         """Creates the guard for a PUT by reading the authorization epoch. The epoch must be read

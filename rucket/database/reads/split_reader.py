@@ -88,6 +88,10 @@ class SplitIndexReader(IndexReader):
         return self._local.read(lambda local: find(LocalSnapshot(local)))
 
     @override
+    def has_current_lookups(self) -> bool:
+        return True
+
+    @override
     async def look_up(self, find: Callable[[Snapshot, *Ts], T], *arguments: *Ts) -> T:
         return await self.resolve(self.read, lambda snapshot: find(snapshot, *arguments))
 
@@ -123,8 +127,9 @@ class SplitIndexReader(IndexReader):
     @override
     async def offload(self, work: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
         call = partial(work, *arguments, **keywords)
+        failure_count = self._failure_count
         result, position = await self._tasks.run_blocking(
-            self._run_in_transaction, call, self._failure_count
+            lambda: self._run_in_transaction(call, failure_count)
         )
         if self._local.read(applied_position)[0] < position:
             await self._read_barrier()

@@ -39,6 +39,7 @@ class ChangeTrackingIndex:
         self.read = index.read
         self.look_up, self.resolve = index.look_up, index.resolve
         self.query, self.offload = index.query, index.offload
+        self.has_current_lookups = index.has_current_lookups
         self.disk_usage = index.disk_usage
         self.sync = index.sync
         self.close = index.close

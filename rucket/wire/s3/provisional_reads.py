@@ -61,8 +61,8 @@ class ProvisionalReads:
 
 
 def is_plain_object_read(exchange: Exchange, target: RequestTarget) -> bool:
-    """Whether a request can only be GetObject or HeadObject. Slashes alone may name the bucket."""
-    has_key = bool(target.key and target.key.strip("/"))
+    """Whether a request can only be GetObject or HeadObject. A leading slash may be stripped."""
+    has_key = bool(target.key and target.key[0] != "/")
     return has_key and exchange.method in {"GET", "HEAD"} and not exchange.raw_query
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.ports.database import DatabaseUnavailableError, KeyRange, stored_key
 from rucket.ports.index import SMALL_TABLES, Table, Transaction
 
@@ -40,7 +42,14 @@ class RemoteRows:
 
         Raises:
             FencedError: The database has changed.
+            CorruptionError: A row is damaged. `CorruptRowError` is reserved for the local copy.
         """
+        try:
+            return self._load(keys, ranges)
+        except CorruptRowError as error:
+            raise CorruptionError(error.subject, error.detail) from error
+
+    def _load(self, keys: Collection[bytes], ranges: Collection[KeyRange]) -> bool:
         has_rows = False
         if keys:
             head, rows = self._source.fetch(keys)
@@ -113,7 +122,7 @@ class Overlay(Transaction):
             for key, row in self._changes[table].items()
             if start <= key and (stop is None or key < stop)
         }
-        stored = self._scan_stored(table, start, stop, limit + len(changed))
+        stored = self._scan_stored(table, start, stop, min(limit + len(changed), sys.maxsize))
         rows = [row for row in stored if row[0] not in changed]
         rows += [(key, row[0]) for key, row in changed.items() if row is not None]
         return sorted(rows)[:limit]

@@ -15,7 +15,7 @@ from typing_extensions import override
 from rucket.database.batches import encode_batch
 from rucket.database.local_copy import local_mark
 from rucket.database.overlay import FencedError, Overlay, RemoteRows
-from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
+from rucket.model.errors import CorruptionError, CorruptRowError, OperatingError, UnknownFormatError
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.ports.database import STORED_KEY_SIZE_BYTES_MAX
 from rucket.ports.log import LogEntry
@@ -107,6 +107,8 @@ class Preparer:
             while entries:
                 try:
                     overlay, results = _apply(entries, local, remote)
+                except CorruptRowError:
+                    raise  # The node replaces its local copy.
                 except (
                     CorruptionError,
                     MalformedCommandError,

@@ -7,6 +7,8 @@ from hypothesis import strategies as st
 from rucket.database.log_reader import DatabaseLogReader
 from rucket.database.overlay import FencedError
 from rucket.database.reads.remote_reader import RemoteIndexReader
+from rucket.model.errors import CorruptRowError
+from rucket.ports.index import Table
 from rucket.state.apply import apply_entries
 from rucket.state.commands import CreateBucket, DeleteObject, PutObject
 from rucket.state.outcomes import OUTCOME_COUNT_MIN, Committed, RecentOutcomes
@@ -85,4 +87,28 @@ def test_rows_of_a_later_term_are_never_used():
     database.begin_term(database.head.mark, b"other", "other")
 
     with pytest.raises(FencedError):
+        database.write(_put(2))
+
+
+def _damaged_row(*_):
+    raise CorruptRowError("a table", b"key", "checksum mismatch")
+
+
+def test_a_damaged_row_in_the_database_fails_only_its_command():
+    database = WrittenDatabase()
+    database.write(BUCKET)
+    database.fetch = _damaged_row
+
+    assert "checksum mismatch" in database.write(_put(2))[an_id(2)]
+
+
+def test_a_damaged_local_row_is_raised_so_that_the_node_replaces_its_copy():
+    database = WrittenDatabase()
+    database.write(BUCKET)
+    read = database.local.get_with_attachment
+    database.local.get_with_attachment = lambda table, key: (
+        _damaged_row() if table is Table.BUCKET_STATISTICS else read(table, key)
+    )
+
+    with pytest.raises(CorruptRowError):
         database.write(_put(2))

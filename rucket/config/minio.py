@@ -536,9 +536,7 @@ def _webhooks(variables: _Variables) -> Values:
             )
         given = {key: value for key, value in values.items() if value}
         targets.append({"name": suffix[1:] or "_", "format": "minio", **given})
-    return {
-        "notifications": {"record_requesters": True, **({"webhook": targets} if targets else {})}
-    }
+    return {"notifications": {"webhook": targets}} if targets else {}
 
 
 def _load(sources: list[tuple[str, Values]]) -> Settings:

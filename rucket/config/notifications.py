@@ -297,7 +297,7 @@ class NotificationSettings(Section):
         listeners_max: maximum number of clients per worker process that listen for events, as
             ``mc watch`` does. 0 disables listening.
         record_requesters: record who made each change even if there are no targets, so that
-            listeners can see it. ``rucket server`` enables this setting.
+            listeners can see it. The MinIO profile enables this setting.
     """
 
     webhook: tuple[WebhookTargetSettings, ...] = ()

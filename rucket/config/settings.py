@@ -29,7 +29,7 @@ from rucket.config.geo import GeoSettings
 from rucket.config.notifications import NotificationSettings
 from rucket.config.oidc import IssuerSettings
 from rucket.config.outbound import OutboundSettings
-from rucket.config.profiles import MINIO_PROFILE, SESSION_S_MAX
+from rucket.config.profiles import SESSION_S_MAX, with_profile
 from rucket.config.replication import ReplicationSettings
 from rucket.config.section import Section
 from rucket.config.storage import StorageSettings
@@ -192,7 +192,7 @@ class ServerSettings(Section):
         bind: host and port for the S3 and admin APIs. To use an address other than loopback, you
             must set your own `auth.secret_key`.
         workers: number of gateway processes. Default: the number of usable cores.
-        profile: ``minio`` changes the defaults of other settings in this section to suit
+        profile: ``minio`` changes the defaults of other settings to suit
             applications that were written for MinIO. Explicit values take precedence.
             ``rucket server`` selects this profile.
         region: name of the region, which clients use to sign requests.
@@ -294,12 +294,6 @@ class ServerSettings(Section):
     minio_tagging_status: bool = False
     tls_cert: Path | None = None
     tls_key: Path | None = None
-
-    @model_validator(mode="before")
-    @classmethod
-    def _apply_profile(cls, values: Any) -> Any:
-        is_minio = isinstance(values, dict) and values.get("profile") == "minio"
-        return MINIO_PROFILE | values if is_minio else values
 
     @field_validator("bind")
     @classmethod
@@ -529,6 +523,11 @@ class Settings(BaseSettings):
         environment.
         """
         return (init_settings,)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_profile(cls, values: Any) -> Any:
+        return with_profile(values) if isinstance(values, dict) else values
 
     @model_validator(mode="after")
     def _check_exposure(self) -> Self:

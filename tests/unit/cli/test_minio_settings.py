@@ -63,6 +63,7 @@ def test_explicit_settings_override_the_profile_of_either_command() -> None:
     Path("rucket.toml").write_text(
         '[server]\nprofile = "minio"\nexpire_uploads = false\nmax_session_s = "12h"'
     )
+    assert load_settings(None, {}).notifications.record_requesters
     for server in (_translated().settings.server, load_settings(None, {}).server):
         assert server.strip_leading_slashes
         assert (server.expire_uploads, server.max_session_s) == (False, 43_200)

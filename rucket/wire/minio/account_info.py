@@ -12,8 +12,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.quotas import QUOTA, BucketQuota
 from rucket.model.records import BucketStatistics
 from rucket.model.replication import REPLICATION
-from rucket.service.authorization.decision import decide
-from rucket.service.authorization.visible_buckets import is_visible
+from rucket.service.authorization.visible_buckets import has_own_access, is_visible
 from rucket.service.s3.buckets import list_buckets
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import find_statistics
@@ -86,7 +85,7 @@ async def _statements(call: AdminCall) -> list[object]:
 def _allows(call: AdminCall, bucket: BucketInfo, action: str, key: str | None = None) -> bool:
     # The query of this request must not satisfy conditions that are meant for a listing.
     absent = dict.fromkeys(("s3:prefix", "s3:delimiter", "s3:max-keys"))
-    return decide(access_of(call.request, action, key=key).with_values(absent), bucket).is_allowed
+    return has_own_access(access_of(call.request, action, key=key).with_values(absent), bucket)
 
 
 def _access(call: AdminCall, bucket: BucketInfo) -> dict[str, bool]:

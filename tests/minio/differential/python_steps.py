@@ -207,7 +207,7 @@ ARCHIVES = {
 }
 IDENTITIES = {
     "add a user": lambda: (admin.user_add(*ADA), fields(admin.user_info(ADA[0]), "status")),
-    "no visible bucket": ada.list_buckets,
+    "no visible bucket": lambda: [bucket.name for bucket in ada.list_buckets()],
     "add a policy": lambda: admin.policy_add("py-policy", policy=policy("s3:ListBucket")),
     "read a policy": lambda: json.loads(admin.policy_info("py-policy")),
     "attach a policy": lambda: fields(

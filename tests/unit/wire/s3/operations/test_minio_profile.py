@@ -128,6 +128,8 @@ def test_an_upload_expires_only_if_it_is_idle_and_has_no_rule(store):
 def test_a_restricted_user_pages_through_the_accessible_buckets(store):
     for name in ("hidden", "logs", "private"):
         store.root.request("PUT", f"/{name}")
+    public = policy({"Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::hidden"})
+    assert store.root.request("PUT", "/hidden?policy", public.encode()).code == "ok"
     below = {"StringLike": {"s3:prefix": "pri*"}}
     document = policy(
         {"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::data"},

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument, MethodNotAllowed, OperationNotImplemented
 from rucket.wire.s3.extensions.routes import BUCKET_EXTENSIONS, OBJECT_EXTENSIONS
+from rucket.wire.s3.extract_archive import extract_archive
 from rucket.wire.s3.operations.access_control_lists import (
     get_bucket_acl,
     get_object_acl,
@@ -41,7 +42,6 @@ from rucket.wire.s3.operations.buckets import (
 from rucket.wire.s3.operations.copy_object import copy_object
 from rucket.wire.s3.operations.cors_preflight import cors_preflight
 from rucket.wire.s3.operations.deletions import delete_object, delete_objects
-from rucket.wire.s3.operations.extract_archive import extract_archive
 from rucket.wire.s3.operations.get_object import get_object, head_object
 from rucket.wire.s3.operations.get_object_attributes import get_object_attributes
 from rucket.wire.s3.operations.list_object_versions import list_object_versions
@@ -76,7 +76,8 @@ from rucket.wire.s3.operations.resource_tags import (
 )
 from rucket.wire.s3.operations.restore_object import restore_object
 from rucket.wire.s3.protocol.operation import Route
-from rucket.wire.s3.protocol.unsupported_headers import EXTRACT_ARCHIVE, requests_extraction
+from rucket.wire.s3.protocol.unsupported_headers import requests_extraction
+from rucket.wire.s3.protocol.user_metadata import EXTRACT_ARCHIVE
 from rucket.wire.s3.subresource_routes import DELETE_ROUTES, READ_ROUTES, WRITE_ROUTES
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.wire.s3.protocol.unsupported_headers import EXTRACT_ARCHIVE
+from rucket.wire.s3.protocol.user_metadata import EXTRACT_ARCHIVE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

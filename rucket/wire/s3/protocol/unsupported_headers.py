@@ -19,6 +19,7 @@ from rucket.wire.s3.protocol import server_side_encryption
 from rucket.wire.s3.protocol.access_control import GRANT_HEADERS
 from rucket.wire.s3.protocol.checksums import HEADER_PREFIX, check_header_name
 from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
+from rucket.wire.s3.protocol.user_metadata import EXTRACT_ARCHIVE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -62,7 +63,6 @@ _DELETE_OPERATION = "DeleteObject"
 _FORCE_DELETE = "x-minio-force-delete"
 _MINIO_PREFIX = "x-minio-"
 _HANDLED_MINIO_HEADERS = frozenset({_FORCE_DELETE, "x-minio-force-create"})
-EXTRACT_ARCHIVE = "x-amz-meta-snowball-auto-extract"
 _CONDITIONS_ON_READS = {
     "if-modified-since": "If-Modified-Since",
     "if-unmodified-since": "If-Unmodified-Since",

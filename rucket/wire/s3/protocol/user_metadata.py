@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 PREFIX = "x-amz-meta-"
+EXTRACT_ARCHIVE = "x-amz-meta-snowball-auto-extract"
 SIZE_BYTES_MAX = 2 * 1024
 
 

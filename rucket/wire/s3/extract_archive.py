@@ -28,7 +28,7 @@ from rucket.wire.s3.protocol.body import NoBody
 from rucket.wire.s3.protocol.error_document import message_of
 from rucket.wire.s3.protocol.header_text import decode_text
 from rucket.wire.s3.protocol.operation import S3Response
-from rucket.wire.s3.protocol.unsupported_headers import EXTRACT_ARCHIVE
+from rucket.wire.s3.protocol.user_metadata import EXTRACT_ARCHIVE
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext

@@ -19,6 +19,7 @@ x-node: &node
 x-settings: &settings
   RUCKET__AUTH__ACCESS_KEY: ${RUCKET_ACCESS_KEY:-admin}
   RUCKET__AUTH__SECRET_KEY: ${RUCKET_SECRET_KEY:?choose the secret key of the root user}
+  RUCKET__SERVER__PROFILE: minio
   RUCKET__SERVER__WORKERS: "1"
   RUCKET__CLUSTER__SECRET: ${RUCKET_CLUSTER_SECRET:?choose a cluster secret of 32 or more characters}
   RUCKET__CLUSTER__PEERS: '["node-1=10.78.0.11:9002", "node-2=10.78.0.12:9002", "node-3=10.78.0.13:9002", "node-4=10.78.0.14:9002"]'

@@ -6,6 +6,7 @@ standby.
 
 import argparse
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -39,6 +40,7 @@ FLAT_RATIO_MAX = 1.25
 """A cost counts as flat if it grows by at most this factor."""
 
 _OBJECTS_PER_UPLOAD = 10_000
+_FLUSH_WAIT_S = 6.0  # A node flushes its index every five seconds.
 _BYTES_PER_OBJECT = 2000
 _LARGE_BYTES_PER_ROUND = 3072 * MIB
 
@@ -107,15 +109,18 @@ def _measure_size(options: argparse.Namespace, folder: Path) -> Result:
                 numbers = range(first, min(first + _OBJECTS_PER_UPLOAD, count))
                 cluster.store.send_all(cluster.store.put_requests("size", numbers, 64))
             stored_count = count
+            time.sleep(_FLUSH_WAIT_S)
             sizes[count] = (
-                max(_metadata_bytes(each.home / "data") for each in cluster.servers) / MIB
+                max(_metadata_bytes(each.home / "data") for each in cluster.servers) / 1024
             )
-    return flatness_result("A node's local metadata", "Objects", "MiB", sizes)
+    return flatness_result("A node's local metadata", "Objects", "KiB without SQLite's WAL", sizes)
 
 
 def _metadata_bytes(data_dir: Path) -> int:
+    """Exclude SQLite's temporary files, whose size follows the write rate and not the objects."""
     folders = (data_dir / name for name in ("index", "wal", "checkpoints", "consensus"))
-    return sum(path.stat().st_size for folder in folders for path in folder.rglob("*"))
+    files = (path for folder in folders for path in folder.rglob("*"))
+    return sum(path.stat().st_size for path in files if not path.name.endswith(("-wal", "-shm")))
 
 
 def comparison_result(samples: Sequence[Sample]) -> Result:

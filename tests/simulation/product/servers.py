@@ -67,7 +67,9 @@ class _RegionServer(RegionMixin):
         index = self.machine.index_file.open(process)
         return replace(
             self._base()._make_gateway(process, devices),
-            offloading_index=SimpleNamespace(is_needed=lambda: False, read=index.read),
+            offloading_index=SimpleNamespace(
+                is_needed=lambda: False, read=index.read, snapshot=index.snapshot
+            ),
         )
 
 

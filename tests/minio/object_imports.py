@@ -87,8 +87,9 @@ def _properties(s3, name):
     row["ChecksumSHA256"] = row.get("ChecksumSHA256", "").partition("-")[0]
     row["Metadata"] = {key.lower(): value for key, value in row["Metadata"].items()}
     row["is_held"] = response.get("ObjectLockLegalHoldStatus") == "ON"
-    if response.get("TagCount"):
+    row.setdefault("ContentType", "binary/octet-stream")
+    if "VersionId" in name:
         row["tags"] = s3.get_object_tagging(**name)["TagSet"]
     if "-" in row.get("ETag", ""):
-        row["first part"] = s3.head_object(**name, PartNumber=1)["ContentLength"]
+        row["first part"] = len(s3.get_object(**name, PartNumber=1)["Body"]._raw_stream.read())
     return row

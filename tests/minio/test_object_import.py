@@ -109,7 +109,9 @@ def test_a_store_moves_into_a_server_and_a_cluster(tmp_path, store, server, clus
             copy, original = (history(s3, bucket, is_versioned=is_versioned) for s3 in (new, old))
             if store == "seaweedfs" and any("keep a date" in each for each in report["warnings"]):
                 del copy["locked", "Versions"][0]["date"], original["locked", "Versions"][0]["date"]
-            assert copy == original
+            assert copy.keys() == original.keys()
+            for name, rows in original.items():
+                assert copy[name] == rows, f"{copy[name]}\n{rows}"
             assert code_of(new.put_object, Bucket=bucket, Key="new") == "ok"
 
 

@@ -39,6 +39,7 @@ BAD_DIGEST: Final = "BadDigest"
 BUFFERED_BYTES_MAX: Final = 256 * 1024
 PIECE_BYTES: Final = 32 * 1024 * 1024
 REQUEST_BYTES_MAX: Final = 5 * 1024**3
+_BUSY_STREAM_BYTES_MAX: Final = 256 * 1024 * 1024
 _PIECES_MAX: Final = 10_000
 _THROTTLED_CHUNK_BYTES: Final = 16 * 1024
 _MD5_ETAG: Final = re.compile(r"[0-9a-fA-F]{32}(-[0-9]{1,5})?")
@@ -84,6 +85,7 @@ class Transfers:
         self._observer = observer
         self._tasks = source.connection.tasks
         self._slots = Slots(self._tasks, options.concurrency)
+        self._large_count = 0
 
     async def probe(self, version: Listed) -> None:
         """Checks that a version, its tags and its locks are readable."""
@@ -93,6 +95,21 @@ class Transfers:
 
     async def copy(self, pair: Pair, *, trusts_etag: bool = True) -> Copy:
         """Stores a large version, or reads a small version for the caller to send in a batch."""
+        is_large = pair.listed.size_bytes > PIECE_BYTES
+        self._large_count += is_large
+        try:
+            return await self._copy(pair, trusts_etag=trusts_etag)
+        finally:
+            self._large_count -= is_large
+
+    def _streamed_bytes_max(self, part_count: int) -> int:
+        """One request costs less than a request per part, but cannot use idle connections."""
+        if part_count <= 1:
+            return REQUEST_BYTES_MAX
+        is_busy = 2 * self._large_count >= self._options.concurrency
+        return _BUSY_STREAM_BYTES_MAX if is_busy else PIECE_BYTES
+
+    async def _copy(self, pair: Pair, *, trusts_etag: bool) -> Copy:
         version = pair.listed
         if version.is_delete_marker:
             identity = version.key, version.version_id, version.modified_ms, pair.order
@@ -118,7 +135,7 @@ class Transfers:
             )
             if part_count and not parts:
                 _drop_parts(copy)
-            size_bytes_max = PIECE_BYTES if len(parts) > 1 else REQUEST_BYTES_MAX
+            size_bytes_max = self._streamed_bytes_max(len(parts))
             if not is_small and _has_digest(copy.put) and version.size_bytes <= size_bytes_max:
                 copy.result = await self._target.apply_streamed(copy.put, chunks)
             return copy

@@ -14,7 +14,6 @@ from urllib.request import getproxies
 import msgspec
 import typer
 import uvloop
-from pydantic import ByteSize, TypeAdapter
 
 from rucket.cli.admin.options import (
     ConfigOption,
@@ -361,6 +360,8 @@ def _source_tls(url: str, ca_file: Path | None) -> ssl.SSLContext | None:
 
 
 def _throttle(limit: str) -> Callable[[int], float]:
+    from pydantic import ByteSize, TypeAdapter  # noqa: PLC0415 -- slow to import
+
     advice = f"--bandwidth-limit {limit!r} must be a size of at least 64KiB, such as 50MiB"
     try:
         rate = TypeAdapter(ByteSize).validate_python(limit.removesuffix("/s"))

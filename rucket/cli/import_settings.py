@@ -21,10 +21,6 @@ from rucket.cli.command_group import command_group
 from rucket.cli.import_objects import EPILOG, abandon_import, import_objects, import_status
 from rucket.cli.import_output import printable
 from rucket.migration.archives import read_exports
-from rucket.migration.buckets import BucketImport
-from rucket.migration.destination import Destination, RefusedError
-from rucket.migration.identities import IdentityImport
-from rucket.migration.losses import export_warnings
 from rucket.migration.report import Item, Report, Status
 from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock, SystemRandom
@@ -100,6 +96,12 @@ def import_settings(
     output: FormatOption = Format.TEXT,
 ) -> None:
     """Import users, groups, policies, keys and buckets from a MinIO server's export archives."""
+    # These modules load the IAM service, which would delay the start of every object import.
+    from rucket.migration.buckets import BucketImport  # noqa: PLC0415
+    from rucket.migration.destination import Destination, RefusedError  # noqa: PLC0415
+    from rucket.migration.identities import IdentityImport  # noqa: PLC0415
+    from rucket.migration.losses import export_warnings  # noqa: PLC0415
+
     identities, buckets = read_exports(archives)
     try:
         destination = Destination(connect(endpoint, config), SystemRandom(), is_dry_run=dry_run)

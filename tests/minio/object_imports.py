@@ -55,6 +55,7 @@ def fill(s3, bucket, *, is_versioned):
             Bucket=bucket,
             Key="locked",
             Body=b"locked",
+            ContentType="application/octet-stream",  # SeaweedFS resets it when a lock changes.
             Tagging="a=b%20c",
             ChecksumAlgorithm="SHA256",
             ObjectLockMode="COMPLIANCE",

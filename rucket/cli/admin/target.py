@@ -4,6 +4,8 @@ If ``--config`` is given, both come from that settings file. Otherwise the comma
 settings of this machine's server from the same places as ``rucket serve``, so that it needs no
 options on a host or in a container. The key is never taken from the command line, which other users
 can read.
+
+The settings modules are imported on demand, because they take most of a command's startup time.
 """
 
 from __future__ import annotations
@@ -15,8 +17,6 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cli.admin.client import AdminClient, is_loopback
 from rucket.config.endpoints import read_url
-from rucket.config.settings import DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY
-from rucket.config.sources import find_settings_file, load_settings
 from rucket.model.errors import ConfigurationError
 from rucket.wire.sigv4.signer import SigningCredentials
 
@@ -44,10 +44,14 @@ def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -
     """
     url = None if endpoint is None else _parse_endpoint(endpoint)
     if config is not None:
+        from rucket.config.sources import load_settings  # noqa: PLC0415
+
         settings = load_settings(config, {})
         if url is not None:
             return AdminClient(url, _root_key(settings), clock, None)
         return _client_for(settings, _root_key(settings), clock)
+    if url is not None and url.scheme == "http" and (key := _key_from(_RUCKET_VARIABLES)):
+        return AdminClient(url, key, clock, None)  # The settings could add only a certificate.
     try:
         settings = _local_settings()
     except (ConfigurationError, PermissionError) as error:
@@ -72,6 +76,8 @@ def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -
 
 
 def _local_settings() -> Settings:
+    from rucket.config.sources import find_settings_file, load_settings  # noqa: PLC0415
+
     file = find_settings_file()
     if file is not None and not os.access(file, os.R_OK, effective_ids=True):
         raise ConfigurationError(
@@ -131,12 +137,14 @@ def _token_of(access_key_id: str) -> str:
 
 
 def _default_key(endpoint: SplitResult) -> SigningCredentials:
+    from rucket.config import settings  # noqa: PLC0415
+
     if not is_loopback(endpoint):
         raise ConfigurationError(
             "no access key: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to the root user's "
             "credentials, or specify the server's settings file with --config"
         )
-    return SigningCredentials(DEFAULT_ACCESS_KEY_ID, DEFAULT_SECRET_ACCESS_KEY)
+    return SigningCredentials(settings.DEFAULT_ACCESS_KEY_ID, settings.DEFAULT_SECRET_ACCESS_KEY)
 
 
 def _trust_certificate(file: Path) -> ssl.SSLContext:

@@ -147,6 +147,7 @@ class _Response:
         self._parser = httptools.HttpResponseParser(self)
         self._chunks: deque[bytes] = deque()
         self._buffered_bytes = self._header_bytes = 0
+        self._missing_bytes: int | None = None
         self._is_sent = self._is_complete = self._keeps_alive = self._is_paused = False
         connection.response = self
 
@@ -197,10 +198,16 @@ class _Response:
 
     def feed(self, data: bytes) -> bool:
         """Parses received bytes, and returns whether they are valid."""
-        try:
-            self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-            return False
+        if self._missing_bytes is not None:  # The parser would only copy the rest of the body.
+            if len(data) > self._missing_bytes:
+                return False
+            self.on_body(data)
+            self._is_complete = not self._missing_bytes
+        else:
+            try:
+                self._parser.feed_data(data)
+            except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+                return False
         if not self.status:
             self._header_bytes += len(data)
         if self._buffered_bytes > _BUFFERED_BYTES_MAX and not self._is_paused:
@@ -224,11 +231,15 @@ class _Response:
             self.status = status
             self._keeps_alive = self._parser.should_keep_alive()
             self._is_complete = self._is_head
+            if "content-length" in self.headers:
+                self._missing_bytes = 0 if self._is_head else int(self.headers["content-length"])
 
     def on_body(self, chunk: bytes) -> None:
         if chunk:
             self._chunks.append(chunk)
             self._buffered_bytes += len(chunk)
+            if self._missing_bytes is not None:
+                self._missing_bytes -= len(chunk)
 
     def on_message_complete(self) -> None:
         self._is_complete = bool(self.status)

@@ -131,6 +131,7 @@ def _memory(options: argparse.Namespace, folder: Path) -> Result:
             log(f"importing {count:,} versions")
             command = _import_command(options, url, f"versions-{count}", new)
             usages[count] = _run([*command, "--finish"], _environment(new, new))
+            log(f"{usages[count].peak_mib:.0f} MiB, {usages[count].seconds:.1f} s")
     rows = [
         {"Versions": n, "Peak MiB": u.peak_mib, "Seconds": u.seconds} for n, u in usages.items()
     ]

@@ -75,7 +75,7 @@ def import_objects(
     buckets: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="BUCKET",
+            metavar="[BUCKET]...",
             help="Buckets to copy. OLD:NEW renames a bucket.  [default: all buckets]",
         ),
     ] = None,
@@ -209,7 +209,7 @@ def import_objects(
 def import_status(
     buckets: Annotated[
         list[str] | None,
-        typer.Argument(metavar="BUCKET", help="Buckets in Rucket.  [default: your buckets]"),
+        typer.Argument(metavar="[BUCKET]...", help="Buckets in Rucket.  [default: your buckets]"),
     ] = None,
     *,
     endpoint: EndpointOption = None,

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rucket.model.notifications import NotificationRule
+    from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.tasks import Promise
@@ -53,6 +54,15 @@ class LiveEvent(NamedTuple):
     owner_id: str
     key: str
     line: bytes
+    metadata: ObjectMetadata | None
+    may_be_noncurrent: bool
+
+    @property
+    def size_bytes(self) -> int:
+        """The size that counts toward the buffer's limit."""
+        if self.metadata is None:
+            return len(self.line)
+        return len(self.line) + len(msgspec.msgpack.encode((self.metadata.tags, self.metadata.acl)))
 
 
 @dataclass(slots=True, eq=False)
@@ -217,13 +227,17 @@ class LiveEvents:
                 )
                 line = msgspec.json.encode({"Records": [record]}) + b"\n"
                 subject = event.bucket, event.bucket_id, event.owner_id, event.key
-                found.append(LiveEvent(number, name, *subject, line))
+                metadata = full.metadata and msgspec.structs.replace(
+                    full.metadata, content_headers={}, user_metadata={}, parts=(), streams=()
+                )
+                has_version = event.version is not None
+                found.append(LiveEvent(number, name, *subject, line, metadata, has_version))
         return found
 
     def _publish(self, events: Sequence[LiveEvent]) -> None:
         for event in events:
             self._buffer[self._first + len(self._buffer)] = event
-            self._size_bytes += len(event.line)
+            self._size_bytes += event.size_bytes
         self._trim()
         for subscription in self._subscriptions if events else ():
             subscription.wake()
@@ -233,5 +247,5 @@ class LiveEvents:
         cursors = (each.cursor for each in self._subscriptions if each.cursor >= self._first)
         needed = min(cursors, default=self._first + len(self._buffer))
         while self._first < needed or self._size_bytes > BUFFER_BYTES_MAX:
-            self._size_bytes -= len(self._buffer.pop(self._first).line)
+            self._size_bytes -= self._buffer.pop(self._first).size_bytes
             self._first += 1

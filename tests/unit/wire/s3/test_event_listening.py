@@ -120,6 +120,82 @@ async def test_listening_needs_its_own_permission(statements, bucket, status):
     assert await status_of(user.client, f"/{bucket}?{EVENTS}") == status
 
 
+def listing_if(operator, key, value, effect="Allow"):
+    return statement("s3:ListBucket", effect=effect) | {"Condition": {operator: {key: value}}}
+
+
+EVERYTHING, OBJECTS = statement("s3:*", "*"), statement("s3:*", "photos/*")
+OWN_FOLDER = listing_if("StringLike", "s3:prefix", "mine/*")
+ONE_LEVEL = listing_if("StringNotEquals", "s3:delimiter", "/", "Deny")
+
+
+@pytest.mark.parametrize(
+    ("statements", "target", "status"),
+    [
+        ([OBJECTS], "photos?", 403),
+        ([statement("s3:List*", "photos/*")], "photos?", 403),
+        ([{"Effect": "Allow", "NotAction": "s3:ListBucket*", "Resource": "*"}], "photos?", 403),
+        ([OBJECTS, OWN_FOLDER], "photos?", 403),
+        ([OBJECTS, OWN_FOLDER], "photos?prefix=mine/&", 200),
+        ([EVERYTHING, ONE_LEVEL], "photos?delimiter=/&", 403),
+        ([EVERYTHING, statement("s3:ListAllMyBuckets", "*", "Deny")], "?", 403),
+        ([OBJECTS, statement(resource="other")], "photos?", 403),
+        ([OBJECTS, statement(resource="photos/*")], "photos?", 200),
+    ],
+)
+async def test_a_wildcard_reveals_only_the_names_that_a_listing_would(statements, target, status):
+    user = await user_below(await new_world())
+    await user.may(*statements)
+
+    assert await status_of(user.client, f"/{target}{EVENTS}") == status
+
+
+async def test_a_public_bucket_policy_lets_nobody_listen():
+    world = await new_world()
+    user = await user_below(world)
+    public = {"Effect": "Allow", "Principal": "*", "NotAction": "s3:DeleteObject"}
+    public["Resource"] = ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"]
+    document = json.dumps({"Version": "2012-10-17", "Statement": [public]}).encode()
+    assert (await world.alice.request("PUT", "/photos?policy", document)).status == 204
+
+    assert {await status_of(each) for each in (user.client, world.bob, world.nobody)} == {403}
+
+
+NO_READING = statement("s3:GetObject", "vault/secret*", "Deny")
+IF_TAGGED = {"Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}}
+
+
+@pytest.mark.parametrize(
+    ("statements", "expected"),
+    [
+        ([statement("s3:List*", "*")], ""),
+        ([statement(["s3:List*", "s3:GetObject"], "*")], "diagnosis"),
+        ([statement(["s3:List*", "s3:Get*"], "*")], "diagnosis legal-hold"),
+        ([EVERYTHING], "diagnosis legal-hold alice"),
+        ([EVERYTHING, NO_READING], "alice"),
+        ([EVERYTHING, NO_READING | IF_TAGGED], "alice"),
+        ([statement(resource="vault")], "diagnosis legal-hold alice"),
+        ([statement(resource="vault"), NO_READING], "alice"),
+    ],
+)
+async def test_an_event_has_only_the_details_that_the_listener_may_read(statements, expected):
+    world = await new_world(requires_lock_checksums=False)
+    await world.alice.request("PUT", "/vault", b"", {"x-amz-bucket-object-lock-enabled": "true"})
+    user = await user_below(world)
+    await user.may(*statements)
+    headers = {
+        "x-amz-meta-note": "diagnosis",
+        "x-amz-tagging": "class=secret",
+        "x-amz-object-lock-legal-hold": "ON",
+    }
+    async with listening(user.client, f"/vault?{EVENTS}") as listener:
+        await world.alice.request("PUT", "/vault/secret", b"x", headers)
+        await listener.until("vault/secret")
+
+        text = json.dumps(listener.lines)
+        assert [w for w in ("diagnosis", "legal-hold", "alice") if w in text] == expected.split()
+
+
 async def test_strangers_and_invalid_requests_are_refused():
     world = await new_world()
 

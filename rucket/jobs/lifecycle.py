@@ -50,6 +50,7 @@ from rucket.service.s3.lifecycle_rules import (
     BucketRules,
     RankedVersion,
     due_ms,
+    kept_version_count,
     matches_prefix,
     rules_of,
 )
@@ -259,7 +260,7 @@ class LifecyclePass:
         if self._awaits_replication(bucket, version, is_removal=bool(expiring)):
             return []
         metadata = version.metadata
-        keep_count = 0 if newer is None else min(map(_keep_count, expiring), default=0)
+        keep_count = 0 if newer is None else min(map(kept_version_count, expiring), default=0)
         examined = ExaminedVersion(name_of(metadata), revision_of(metadata), newer, keep_count)
         due: list[DueTransition | DueExpiration] = []
         if storage_class is not None:
@@ -326,7 +327,7 @@ class LifecyclePass:
         expiration = rule.noncurrent_version_expiration
         if expiration is None or version.noncurrent_since_ms is None:
             return False
-        keep_count = _keep_count(rule)
+        keep_count = kept_version_count(rule)
         if not expiration.noncurrent_days and keep_count < 1:
             return False  # The rule specifies neither an age nor a number of versions to keep.
         if version.newer_noncurrent_count < keep_count:
@@ -425,12 +426,6 @@ class LifecyclePass:
         return (
             initiated_ms <= limit_ms and await last_activity_ms(self._context, upload) <= limit_ms
         )
-
-
-def _keep_count(rule: LifecycleRule) -> int:
-    """Returns the number of noncurrent versions that a rule retains."""
-    expiration = rule.noncurrent_version_expiration
-    return 0 if expiration is None else max(expiration.newer_noncurrent_versions or 0, 0)
 
 
 def _stays_behind_marker(bucket: BucketInfo, version: RankedVersion) -> bool:

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import math
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK
 from rucket.model.hlc import LOGICAL_MASK, physical_ms_of
 from rucket.model.replication import REPLICATION
+from rucket.model.storage_classes import ARCHIVE_CLASSES
 from rucket.service.index_prefetch import read_index
-from rucket.service.s3.lifecycle_rules import due_ms, matches_prefix, prefix_of_rule, rules_of
+from rucket.service.s3.lifecycle_rules import (
+    due_ms,
+    kept_version_count,
+    matches_prefix,
+    prefix_of_rule,
+    rules_of,
+)
 from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.expirations import EXPIRED
@@ -34,12 +42,15 @@ class KeyHistory(NamedTuple):
     Attributes:
         earlier: The newest remaining version or delete marker that existed at that time.
         next_hlc: The timestamp of the oldest remaining entry that was written after that time.
+        later_count: The number of remaining versions from after that time, without delete markers.
+            It is infinite if they span several steps.
     """
 
     key: str
     newest: ObjectMetadata
     earlier: ObjectMetadata | None = None
     next_hlc: int | None = None
+    later_count: float = 0
 
     @property
     def wanted(self) -> ObjectMetadata | None:
@@ -51,6 +62,11 @@ class KeyHistory(NamedTuple):
         """Whether a reader gets the same result now as at the earlier time."""
         if self.wanted is None:
             return self.newest.is_delete_marker
+        if (
+            self.newest.storage_class in ARCHIVE_CLASSES
+            and self.wanted.storage_class not in ARCHIVE_CLASSES
+        ):
+            return False
         return bool(_VISIBLE_STATE(self.wanted) == _VISIBLE_STATE(self.newest))
 
 
@@ -83,20 +99,25 @@ async def read_histories(
         bucket_id = selection.bucket.bucket_id
         newest = await read_index(context, lambda it: find_version(it, bucket_id, cursor.key, None))
         if newest is not None:
-            histories[cursor.key] = KeyHistory(cursor.key, newest[0], None, cursor.version.hlc)
+            histories[cursor.key] = KeyHistory(
+                cursor.key, newest[0], None, cursor.version.hlc, math.inf
+            )
     for key, metadata, _ in entries:
         history = histories.get(key) or KeyHistory(key, metadata)
         if history.earlier is None:
+            later_count = history.later_count + (not metadata.is_delete_marker)
             histories[key] = (
                 history._replace(earlier=metadata)
                 if _existed_at(metadata, hlc)
-                else history._replace(next_hlc=metadata.hlc)
+                else history._replace(next_hlc=metadata.hlc, later_count=later_count)
             )
     found = list(histories.values())
     if not has_more:
         return found, None
     if found[-1].earlier is None:
-        return found[:-1], cursor.after(entries[-1])
+        found.pop()  # The next step reads this key again, unless the key fills a whole step.
+    if not found:
+        return found, cursor.after(entries[-1])
     return found, Cursor(cursor.as_of, found[-1].key)
 
 
@@ -121,13 +142,15 @@ class ExpiredHistory:
     def affects(self, history: KeyHistory) -> bool:
         """Returns whether a version between `earlier` and the next entry may have expired.
 
-        Versions normally expire oldest first, so a remaining version shows that no later one has
-        expired. Filters, locks and pending replication can change that order.
+        Versions normally expire oldest first, so a remaining entry shows that no later one has
+        expired. Filters, locks and pending replication can change that order. A rule that keeps
+        the newest versions has removed nothing from a key that has fewer later versions.
         """
         return history.next_hlc is not None and any(
             matches_prefix(rule, history.key)
             and self._is_due(rule, history.next_hlc)
-            and (history.wanted is None or self._may_retain or not filters_by_key_only(rule))
+            and history.later_count >= kept_version_count(rule)
+            and (history.earlier is None or self._may_retain or not filters_by_key_only(rule))
             for rule in self.rules
         )
 

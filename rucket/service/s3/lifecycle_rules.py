@@ -164,6 +164,21 @@ def prefix_of_rule(rule: LifecycleRule) -> str:
     return rule.filter.prefix or (and_filter and and_filter.prefix) or ""
 
 
+def kept_version_count(rule: LifecycleRule) -> int:
+    """Returns the number of noncurrent versions that a rule retains."""
+    expiration = rule.noncurrent_version_expiration
+    return 0 if expiration is None else max(expiration.newer_noncurrent_versions or 0, 0)
+
+
+def comes_under_new_rule(bucket: BucketInfo, old_key: str, new_key: str) -> bool:
+    """Returns whether the prefix of an enabled rule matches only an object's new key."""
+    document = bucket.configurations.get(LIFECYCLE)
+    return document is not None and any(
+        matches_prefix(rule, new_key) and not matches_prefix(rule, old_key)
+        for rule in rules_of(document).enabled
+    )
+
+
 def matches_prefix(rule: LifecycleRule, key: str) -> bool:
     """Returns whether a key matches every prefix that a rule specifies."""
     found = rule.filter

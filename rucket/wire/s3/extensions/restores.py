@@ -77,11 +77,14 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
     )
     results, next_cursor = await restore.step(cursor)
     counts = Counter(result.effect for result in results)
+    warnings = list(_warnings(restore, expired, results))
+    if not results and not cursor.key and next_cursor is None:
+        warnings.append("No versions were found. Check the spelling of the bucket and the prefix.")
     response = json_response(
         {
             **{f"{effect}_count": counts[effect] for effect in Effect},
             "failures": list(_failures(results)),
-            "warnings": list(_warnings(restore, expired, results)),
+            "warnings": warnings,
             "next_token": next_cursor and next_cursor.token(),
             "restore_token": Cursor(cursor.as_of).token(),
             "undo_time": format_restore_time(cursor.as_of),

@@ -9,6 +9,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
+from rucket.jobs.lifecycle import LifecyclePass
+from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.state.rows import find_bucket, find_object_with_content
 from rucket.wire.app import make_app
@@ -127,3 +129,13 @@ def upload_in_parts(store: Store, headers: dict[str, str]) -> str:
     part = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
     document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
     return send(store, "POST", target, document).headers.get("x-amz-version-id", "null")
+
+
+def set_lifecycle_rule(store: Store, prefix: str, action: str) -> None:
+    rule = f"<Status>Enabled</Status><Filter><Prefix>{prefix}</Prefix></Filter>{action}"
+    document = f"<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>"
+    send(store, "PUT", "/data?lifecycle", document.encode())
+
+
+def apply_lifecycle(store: Store) -> None:
+    store.runner.run(LifecyclePass(store.gateway, LifecycleMetrics()).run())

@@ -15,12 +15,14 @@ from tests.support.object_import import DATE_MS, version
 from tests.unit.wire.s3.extensions.imports.destination import Destination
 from tests.unit.wire.s3.extensions.requests import (
     AWKWARD_KEYS,
+    apply_lifecycle,
     call,
     contents,
     enable_encryption,
     path_of,
     put,
     send,
+    set_lifecycle_rule,
     set_versioning,
     stored_content,
     upload_huge_object,
@@ -62,6 +64,11 @@ def _restore(caller, time, **query):
     assert _run(caller, "POST", time=time, token=preview["restore_token"], **query)[0] == counts
     assert _version_ids(caller.store) >= before
     return counts, preview
+
+
+def _expire_versions(store, limit):
+    action = f"<NoncurrentVersionExpiration>{limit}</NoncurrentVersionExpiration>"
+    set_lifecycle_rule(store, "a/", action)
 
 
 def _version_ids(store):
@@ -147,11 +154,7 @@ def test_each_change_needs_the_callers_permission(store, action, key):
 
 
 def test_an_object_whose_history_may_have_expired_is_not_deleted(store):
-    expiry = "<NoncurrentDays>1</NoncurrentDays>"
-    rule = "<Status>Enabled</Status><Filter><Prefix>a/</Prefix></Filter>"
-    rule += f"<NoncurrentVersionExpiration>{expiry}</NoncurrentVersionExpiration>"
-    document = f"<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>"
-    send(store, "PUT", "/data?lifecycle", document.encode())
+    _expire_versions(store, "<NoncurrentDays>1</NoncurrentDays>")
     time = _now(store)
     for key in ("a/1", "b/new"):
         put(store, key, b"new")
@@ -204,3 +207,52 @@ def test_times_round_trip_and_damaged_times_never_crash():
         text[source.randrange(len(text))] = source.choice(["", *"09~+-:TZ é"])
         with suppress(InvalidArgument):
             assert parse_restore_time("".join(text)) >= 0
+
+
+def test_a_restore_and_its_undo_work_under_a_rule_that_keeps_enough_versions(store):
+    _expire_versions(store, "<NewerNoncurrentVersions>5</NewerNoncurrentVersions>")
+    time = _now(store)
+    send(store, "DELETE", "/data/a/1")
+    put(store, "a/0")
+    latest = contents(store)
+
+    _, preview = _restore(store.root, time)
+    assert list(contents(store)) == ["a/1", "b/1"]
+    _restore(store.root, preview["undo_time"])
+    assert contents(store) == latest
+
+
+@pytest.mark.parametrize("kept", [1, 2, 4])
+def test_every_key_is_either_restored_correctly_or_reported_after_expiry(store, kept):
+    _expire_versions(store, f"<NewerNoncurrentVersions>{kept}</NewerNoncurrentVersions>")
+    source, states, keys = random.Random(kept), {}, ["a/1", "a/2", "a/3"]
+    for _ in range(8):
+        states[_now(store)] = contents(store)
+        for key in source.choices(keys, k=4):
+            if source.random() < 0.4:
+                send(store, "DELETE", path_of(key))
+            else:
+                put(store, key, source.randbytes(4))
+
+    for time, state in reversed(states.items()):
+        store.advance(2 * DAY_MS)
+        apply_lifecycle(store)
+        skipped = _restore(store.root, time)[1]["failures"]
+        found = contents(store)
+        assert {key for key in keys if found.get(key) != state.get(key)} <= skipped.keys()
+
+
+def test_an_object_that_was_overwritten_with_an_archived_copy_is_readable_again(store):
+    store.restart(archive_classes=frozenset({"GLACIER"}))
+    put(store, "a/1")
+    time = _now(store)
+    put(store, "a/1", headers={"x-amz-storage-class": "GLACIER"})
+
+    assert _restore(store.root, time, prefix="a/")[0] == {"reverted": 1}
+    assert store.root.get("a/1") == "ok"
+
+
+def test_a_prefix_without_versions_gets_a_warning(store):
+    (warning,) = _run(store.root, "GET", time=_now(store), prefix="typo/")[1]["warnings"]
+
+    assert "Check the spelling" in warning

@@ -1,8 +1,8 @@
 """CloneObject and MoveObject, which have no size limit and never replace an existing object.
 
-A move within an unversioned bucket is an atomic rename. Any other move commits the copy first, and
-then deletes the source only if it is unchanged. An interruption can therefore leave both objects,
-but never neither.
+A move within an unversioned bucket is normally an atomic rename. Any other move commits the copy
+first, and then deletes the source only if it is unchanged. An interruption can therefore leave both
+objects, but never neither.
 """
 
 from __future__ import annotations
@@ -15,11 +15,13 @@ from rucket.model.errors import (
     ConditionalRequestConflict,
     InvalidArgument,
     PreconditionFailed,
+    S3Error,
 )
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.copying import CopyPlan, copy_object
 from rucket.service.s3.guarded_deletion import check_keeps_null_version, delete_unchanged
+from rucket.service.s3.lifecycle_rules import comes_under_new_rule
 from rucket.service.s3.new_objects import ObjectDescription, new_metadata
 from rucket.service.s3.renaming import RenameTargets, rename_object
 from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
@@ -33,7 +35,11 @@ from rucket.wire.s3.extensions.rewrite_access import authorize_write, implied_re
 from rucket.wire.s3.objects.copy_request import CopySourceRequest
 from rucket.wire.s3.objects.object_request import bucket_in, key_of
 from rucket.wire.s3.protocol.checksums import DEFAULT_ALGORITHM, ComputedChecksum
-from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION, encryption_of_write
+from rucket.wire.s3.protocol.error_document import message_of
+from rucket.wire.s3.protocol.server_side_encryption import (
+    default_encryption_headers,
+    encryption_of_write,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
@@ -75,7 +81,12 @@ class _Transfer:
         """Returns the ID of the new version, or None for a null version."""
         context, source_key = self._context, self._read.source.key
         source_bucket, source, planned = await read_index(context, self._plan)
-        if self._is_rename and not source_bucket.versioning:
+        # A rename keeps the object's date, so a rule for the new key could expire it at once.
+        if (
+            self._is_rename
+            and not source_bucket.versioning
+            and not comes_under_new_rule(source_bucket, source_key, self._key)
+        ):
             await rename_object(
                 context,
                 lambda snapshot, _: RenameTargets(*self._plan(snapshot)[:2], None),
@@ -85,7 +96,7 @@ class _Transfer:
             )
             return None
         self._revision = revision_of(source)
-        version_id = await self._copy(source_bucket, planned.bucket)
+        version_id = await self._copy(planned.bucket)
         if self._is_move:
             owner_id = self._write.requester.canonical_id
             try:
@@ -94,6 +105,11 @@ class _Transfer:
                 raise ConditionalRequestConflict(
                     "The object was copied, but the source changed during the move and was not "
                     "deleted. Compare the two objects."
+                ) from error
+            except S3Error as error:
+                raise type(error)(
+                    "The object was copied, but the source was not deleted. To finish the move, "
+                    f"delete the source. The deletion failed with this error: {message_of(error)}"
                 ) from error
         return version_id
 
@@ -117,7 +133,9 @@ class _Transfer:
         if not self._is_rename:
             owner_id = self._new_metadata(bucket, source).owner_id
             metadata = replace(metadata, owner_id=owner_id, acl=None)
-        authorize_write(snapshot, self._write, bucket, metadata, self._headers)
+        encryption = self._new_encryption_headers(bucket)
+        written = replace(metadata, encryption=None) if encryption else metadata
+        authorize_write(snapshot, self._write, bucket, written, self._headers | encryption)
         if find_object(snapshot, bucket.bucket_id, self._key) is not None:
             raise PreconditionFailed(
                 "The destination already has an object with this name. Choose another name, or "
@@ -126,12 +144,15 @@ class _Transfer:
         check_keeps_null_version(snapshot, bucket, self._key)
         return source_bucket, source, Rewrite(bucket, metadata, content)
 
-    async def _copy(self, source_bucket: BucketInfo, bucket: BucketInfo) -> str | None:
+    def _new_encryption_headers(self, bucket: BucketInfo) -> dict[str, str]:
+        """Describes the encryption that replaces the source's encryption, if there is one."""
+        return {} if bucket.name == self._read.source.bucket else default_encryption_headers(bucket)
+
+    async def _copy(self, bucket: BucketInfo) -> str | None:
         context = self._context
-        if bucket.name != source_bucket.name and BUCKET_CONFIGURATION in bucket.configurations:
+        if self._new_encryption_headers(bucket):
             encryption = await encryption_of_write(self._write, context, bucket)
-            if encryption.is_enabled:
-                return await self._copy_encrypted(bucket, encryption)
+            return await self._copy_encrypted(bucket, encryption)
         return await rewrite(
             context, self._write.requester, self._key, lambda snapshot: self._plan(snapshot)[2]
         )

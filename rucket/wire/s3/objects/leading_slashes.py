@@ -33,7 +33,9 @@ if TYPE_CHECKING:
     from rucket.wire.xml.reader import ObjectToDelete
 
 SOURCE_HEADERS: Final = {
+    "CloneObject": "x-amz-copy-source",
     "CopyObject": "x-amz-copy-source",
+    "MoveObject": "x-amz-copy-source",
     "RenameObject": "x-amz-rename-source",
     "UploadPartCopy": "x-amz-copy-source",
 }

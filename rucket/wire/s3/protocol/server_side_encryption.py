@@ -298,6 +298,14 @@ def encryption_request_headers(record: bytes | None, request: S3Request) -> Head
     return headers
 
 
+def default_encryption_headers(bucket: BucketInfo) -> dict[str, str]:
+    """Returns the request headers that would select a bucket's default encryption, if any."""
+    document = bucket.configurations.get(BUCKET_CONFIGURATION)
+    method = _Method() if document is None else _bucket_method(document)
+    headers = {HEADER: method.algorithm, _KMS_KEY_ID: method.kms_key_id}
+    return {name: value for name, value in headers.items() if value}
+
+
 def _requested_method(headers: Mapping[str, str]) -> _Method:
     algorithm, key_id = headers.get(HEADER, ""), headers.get(_KMS_KEY_ID)
     if HEADER in headers:

@@ -30,7 +30,9 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
 
-_QUERY_PARAMETERS: Final = frozenset("versionId uploadId partNumber prefix force dry_run".split())
+_QUERY_PARAMETERS: Final = frozenset(
+    "versionId uploadId partNumber prefix force dry_run time keep-new include-uncertain".split()
+)
 _FORM_PARAMETERS: Final = frozenset(
     "UserName NewUserName GroupName NewGroupName RoleName PolicyName PolicyArn VersionId Status "
     "AccessKeyId PermissionsBoundary OpenIDConnectProviderArn ClientID RoleArn RoleSessionName "

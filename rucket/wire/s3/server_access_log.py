@@ -27,7 +27,7 @@ from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.http.request_target import NO_PARAMETERS, parse_query, resolve_target
 from rucket.wire.http.timestamps import MONTHS
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
-from rucket.wire.s3.protocol.request_observer import WEBSITE_OPERATION
+from rucket.wire.s3.protocol.request_observer import WEBSITE_OPERATION, DeletedKey
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.copy_source import CopySource
-    from rucket.wire.s3.protocol.request_observer import DeletedKey, RequestReport
+    from rucket.wire.s3.protocol.request_observer import RequestReport
 
 _NONE: Final = "-"
 _TEXT_LENGTH_MAX: Final = 8 * 1024
@@ -46,7 +46,12 @@ _TOTAL_IN_RANGE: Final = re.compile(r"bytes \d+-\d+/(\d+)")
 _MS_PER_S: Final = 1000
 _ERROR_STATUS_MIN: Final = 400
 _METHODS_WITH_BODY: Final = frozenset({"POST", "PUT"})
-_COPIES: Final = {"CopyObject": "OBJECT", "UploadPartCopy": "PART"}
+_COPIES: Final = {
+    "CloneObject": "OBJECT",
+    "CopyObject": "OBJECT",
+    "MoveObject": "OBJECT",
+    "UploadPartCopy": "PART",
+}
 _RESOURCES: Final = {
     "AbortMultipartUpload": "UPLOAD",
     "CompleteMultipartUpload": "UPLOAD",
@@ -120,7 +125,10 @@ class ServerAccessLog:
             if report.bucket in logging_buckets:
                 lines += self._lines(report, logging_buckets[report.bucket])
             if source is not None and source.bucket in logging_buckets:
-                lines.append(self._copy_source_line(report, logging_buckets[source.bucket], source))
+                bucket = logging_buckets[source.bucket]
+                lines.append(self._copy_source_line(report, bucket, source))
+                if report.operation == "MoveObject" and report.status < _ERROR_STATUS_MIN:
+                    lines.append(self._deleted_line(report, bucket, DeletedKey(source.key, "")))
         return [f"{line}\n".encode() for line in lines]
 
     def _lines(self, report: RequestReport, bucket: BucketInfo) -> list[str]:

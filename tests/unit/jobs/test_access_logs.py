@@ -271,3 +271,22 @@ async def test_what_is_not_offered_is_refused(more: str, code: str) -> None:
     setting = Setting()
     with pytest.raises(AssertionError, match=code):
         await log_requests(setting, more)
+
+
+@pytest.mark.parametrize(
+    ("action", "deletions"), [("clone", []), ("move", [b"BATCH.DELETE.OBJECT"])]
+)
+async def test_a_transfer_to_another_bucket_is_logged_for_its_source(action, deletions):
+    setting = Setting()
+    await log_requests(setting)
+    await setting.alice.request("PUT", "/bucket/a", b"x")
+    source = {"x-amz-copy-source": "/bucket/a"}
+    await setting.alice.request("PUT", "/logs/a", headers=source)
+    moved = msgspec.structs.replace(
+        setting.records.reports[-1], operation=f"{action.title()}Object"
+    )
+    refused = msgspec.structs.replace(moved, status=403, error_code="AccessDenied")
+
+    for report, expected in ((moved, deletions), (refused, [])):
+        lines = ServerAccessLog(setting.node.gateway).lines([report])
+        assert [line.split()[7] for line in lines] == [b"REST.COPY.OBJECT_GET", *expected]

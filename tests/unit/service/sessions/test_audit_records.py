@@ -222,3 +222,10 @@ def test_the_servers_own_changes_are_recorded_without_its_housekeeping(store, lo
         ("server", "ApplyDeclarations", "CreateIamUser"),
         ("server", "Maintenance", "PutAccessKey"),
     ]
+
+
+def test_the_record_of_a_restore_has_its_time_and_options(store, log):
+    store.root.request("GET", "/data?x-rucket-restore&time=2001-01-01T00%3A00Z&keep-new=true")
+
+    (record,) = log.records()
+    assert record["request"]["parameters"] == {"time": "2001-01-01T00:00Z", "keep-new": "true"}

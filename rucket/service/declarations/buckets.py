@@ -98,6 +98,14 @@ def _blocking_reason(bucket: BucketInfo, declared: DeclaredBucket, name: str) ->
         block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
         if block is not None and block.block_public_policy:
             return "The bucket's public access block does not allow the declared public policy."
+        wanted = declared.documents.get(PUBLIC_ACCESS_BLOCK)
+        if (
+            block is not None
+            and not block.restrict_public_buckets
+            and wanted is not None
+            and decode_configuration(PublicAccessBlock, wanted).restrict_public_buckets
+        ):
+            return "The public policy is not added until RestrictPublicBuckets is on, as declared."
     return ""
 
 

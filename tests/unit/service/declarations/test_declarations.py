@@ -479,3 +479,16 @@ async def test_a_restart_does_not_restore_a_revoked_acl(sites, defaults, caplog)
 def test_invalid_websites_and_access_settings_are_rejected(setting, reason):
     with pytest.raises(ConfigurationError, match=reason):
         _declared(f'declare.buckets = [{{name = "site", {setting}}}]')
+
+
+async def test_a_public_policy_is_not_added_without_its_declared_restriction(sites, caplog):
+    gateway = (await sites.add()).gateway
+    for settings in (
+        "public_access_block.BlockPublicAcls = true",
+        'public_access_block.RestrictPublicBuckets = true, anonymous = "download"',
+    ):
+        declared = _declared(f'declare.buckets = [{{name = "site", {settings}}}]')
+        await apply_declarations(gateway, declared)
+
+    assert await _status(gateway, None, "GET", "/site") == 403
+    assert "RestrictPublicBuckets" in caplog.text

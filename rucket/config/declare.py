@@ -112,10 +112,11 @@ class BucketDeclaration(Section):
         cors: CORS rules in the JSON format of the AWS CLI, as a table or a string.
         website: website configuration in the JSON format of the AWS CLI, as a table or a string.
         acl: a canned ACL such as ``public-read``, or a table with ``Grants`` in the JSON format of
-            the AWS CLI. It is applied only when the bucket is created.
+            the AWS CLI. It is applied only when the bucket is created. The bucket's owner cannot
+            read anonymous uploads that an ACL allows, so use `anonymous` for those.
         ownership: Object Ownership setting. ``BucketOwnerEnforced`` disables ACLs.
         public_access_block: public access block in the JSON format of the AWS CLI, as a table or
-            a string.
+            a string. Omitted options are off.
         tags: tags of the bucket.
         encryption: default encryption of new objects. ``AES256`` requires a master key, and
             ``aws:kms`` requires a KMS key.

@@ -32,10 +32,15 @@ _SETTING_ACTIONS: Final = {
 }
 """The action that each of a bucket's settings pages needs."""
 
+OBJECT_CHANGES: Final = (
+    *("s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"),
+    *("s3:PutObjectTagging", "s3:PutObjectVersionTagging"),
+    *("s3:PutObjectRetention", "s3:PutObjectLegalHold"),
+)
 _BUCKET_ACTIONS: Final = (
     *_SETTING_ACTIONS.values(),
     *("s3:ListBucketVersions", "s3:ListBucketMultipartUploads"),
-    *("s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"),
+    *OBJECT_CHANGES,
 )
 
 

@@ -15,7 +15,7 @@ import msgspec
 from starlette.datastructures import ImmutableMultiDict
 from starlette.responses import Response
 
-from rucket.console.access import UserAccess
+from rucket.console.access import OBJECT_CHANGES, UserAccess
 from rucket.console.api import Api
 from rucket.console.assets import accepts_gzip
 from rucket.console.formatting import format_bytes
@@ -127,6 +127,11 @@ class Page:
     def may(self, action: str) -> bool:
         """Returns whether to offer an action. S3 actions refer to any part of the bucket."""
         return action not in self.access.denied
+
+    @property
+    def may_change_objects(self) -> bool:
+        """Whether to offer the edits whose permission can depend on the values that they write."""
+        return any(map(self.may, OBJECT_CHANGES))
 
     @property
     def current_item(self) -> NavItem | None:

@@ -78,3 +78,38 @@ def test_the_settings_open_at_the_first_permitted_page(sign_in, iam, bucket):
     response = user.get(f"/buckets/{bucket}/settings")
 
     assert set(re.findall(r"/settings/([a-z-]+)", response.text)) == {"cors"}
+
+
+def _buttons(response):
+    buttons = re.findall(r"(?s)<button.*?</button>", response.text)
+    return {re.sub(r"<[^>]*>", "", button).strip() for button in buttons}
+
+
+def test_a_reader_is_offered_no_changes(sign_in, iam, s3):
+    bucket = unique("locked")
+    s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+    for key in ("a", "a", "gone", "folder/b"):
+        s3.put_object(Bucket=bucket, Key=key)
+    s3.delete_object(Bucket=bucket, Key="gone")
+    reader = sign_in(*new_user(iam, allow(["s3:Get*", "s3:List*"])))
+    writer = sign_in(*new_user(iam, allow("s3:*")))
+
+    for path, changes in {
+        "?deleted=1": {"Rename", "Move", "Delete selected", "Undelete selected"},
+        "?prefix=empty/": {"Choose files", "Choose a folder"},
+        "/details?key=a": {"Rename", "Move", "Delete", "Edit", "Place hold"},
+        "/versions?key=a": {"Restore", "Delete permanently"},
+        "/versions?key=gone": {"Undelete"},
+    }.items():
+        url, is_panel = f"/buckets/{bucket}/objects{path}", "versions" in path
+        response = reader.get(url, htmx=is_panel).raise_for_status()
+        assert not changes & _buttons(response)
+        assert not re.search("Restore to an earlier time|/undelete", response.text)
+        assert changes <= _buttons(writer.get(url, htmx=is_panel))
+
+
+def test_a_permission_for_a_single_key_is_offered(sign_in, iam, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a")
+    user = sign_in(*new_user(iam, allow("s3:*", f"arn:aws:s3:::{bucket}/a")))
+
+    assert "Delete" in _buttons(user.get(f"/buckets/{bucket}/objects/details?key=a"))

@@ -48,12 +48,15 @@ class BucketReach:
     def __init__(self, access: Access, bucket: BucketInfo) -> None:
         self._access = access
         self._bucket = bucket
-        self._samples = list(islice(dict.fromkeys(self._find_samples()), SAMPLES_MAX))
+        keys = dict.fromkeys(self._find_samples())
+        self._samples = list(islice((key for key in keys if _WILDCARD in key), SAMPLES_MAX))
+        self._exact_keys = list(islice((key for key in keys if _WILDCARD not in key), SAMPLES_MAX))
 
     def allows_somewhere(self, action: str) -> bool:
         """Returns whether an action is allowed on the bucket, or on some part of the bucket."""
         if action in OBJECT_ACTIONS:
-            return any(self._allows_on_key(action, key) for key in self._samples)
+            keys = self._samples + self._exact_keys
+            return any(self._allows_on_key(action, key) for key in keys)
         if action in LISTING_ACTIONS:
             return any(self._allows_listing(_prefix_of(key), action) for key in self._samples)
         return decide(replace(self._access, action=action, key=None), self._bucket).is_allowed
@@ -109,7 +112,7 @@ class BucketReach:
             ]
             for resource in resources if is_deny == statement.excludes_resources else ():
                 example = resource.example(base, _WILDCARD, find)
-                if example is not None and _WILDCARD in example:
+                if example is not None and example != base:
                     yield example.removeprefix(base)
             for condition in statement.conditions if resources else ():
                 if condition.key.lower() == "s3:prefix" and is_deny == condition.is_negated:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
+from rucket.console.access import load_access
+from rucket.console.api import ApiError
 from rucket.console.page import FormError
 from rucket.console.pages.objects import listings
 from rucket.console.pages.objects.locations import ObjectLocation
@@ -33,6 +36,8 @@ async def list_versions(page: Page) -> Response:
     entries = found[:PAGE_SIZE]
     latest = page.query.get("latest") or (entries[0].version if entries else None)
     has_more = len(found) > PAGE_SIZE
+    with suppress(ApiError):  # Only whole pages get this information by default.
+        page.access = await load_access(page.api, bucket=location.bucket)
     return page.render(
         "objects/versions.html",
         place=location,

@@ -198,7 +198,7 @@ def test_a_download_through_a_share_link_is_marked(store, log):
 def test_notifications_name_the_person_who_signed_in(store):
     person = store.sign_in(store.id_token(sub="42", preferred_username="ada"))
     found = resolve_credentials(store.gateway, person.key, person.token, store.node.clock.now_ms)
-    request = SimpleNamespace(requester=found.requester, remote="", request_id="")
+    request = SimpleNamespace(requester=found.requester, remote="", request_id="", headers={})
 
     assert origin_of(request, "PutObject").user_name == "ada"
 

@@ -167,7 +167,9 @@ class Bucket(Section):
     name: Text
     """The bucket's name."""
     force_destroy: Flag = False
-    """Allow the bucket to be deleted while it contains objects."""
+    """Allow the bucket to be deleted while it contains objects. This includes versions, unfinished
+    uploads and objects under governance-mode retention. A legal hold or compliance-mode retention
+    prevents the deletion."""
     public_access_block: Document | None = None
     """The `PublicAccessBlockConfiguration` document of the S3 API."""
     ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"] | None = None
@@ -175,15 +177,20 @@ class Bucket(Section):
     acl: (
         Annotated[Any, WithJsonSchema({"anyOf": [{"type": "string"}, {"type": "object"}]})] | None
     ) = None
-    """A canned ACL such as `private`, or the `AccessControlPolicy` document of the S3 API."""
+    """A canned ACL such as `private`, or the `AccessControlPolicy` document of the S3 API. In a
+    grant, `ID: user/NAME` refers to a user in this region. If you remove this field, the ACL
+    becomes `private`."""
     policy: Document | None = None
     """The bucket policy. `CanonicalUser: user/NAME` refers to a user in this region."""
     versioning: Literal["Enabled", "Suspended"] | None = None
-    """The versioning state."""
+    """The versioning state. If you remove this field, versioning is suspended unless the bucket has
+    Object Lock."""
     object_lock: Document | None = None
-    """The `ObjectLockConfiguration` document of the S3 API."""
+    """The `ObjectLockConfiguration` document of the S3 API. It cannot be `{}`. If you remove this
+    field, Object Lock stays enabled without a default retention."""
     encryption: Document | None = None
-    """The `ServerSideEncryptionConfiguration` document of the S3 API."""
+    """The `ServerSideEncryptionConfiguration` document of the S3 API. It cannot be `{}`, and it
+    requires an encryption key in the region's settings."""
     lifecycle: Document | None = None
     """The `LifecycleConfiguration` document of the S3 API."""
     cors: Document | None = None
@@ -212,7 +219,9 @@ class User(Section):
     email: Text | None = None
     """The email address by which ACLs can refer to the user."""
     access_keys: Integer = 1
-    """The number of access keys to create. An IAM user can have at most 2."""
+    """The number of access keys to create. An IAM user can have at most 2. To rotate a key, deploy
+    2, switch to the new key, and deploy 1, which deletes the oldest key. A revoked key is replaced
+    with a new key."""
     policy: Document | None = None
     """An inline IAM policy. It implies `iam: true`."""
     iam: Flag = False
@@ -234,7 +243,8 @@ class Policy(Section):
     name: Text
     """The policy's name."""
     document: Document
-    """The policy document. A change creates a new default version."""
+    """The policy document. A change creates a new default version. The five newest versions are
+    kept."""
     tags: Tags = Field(default_factory=dict)
     """The policy's tags."""
 
@@ -352,7 +362,8 @@ class Tls(Section):
     names: Texts = ()
     """Additional DNS names and IP addresses for the certificates that the stack's CA issues."""
     certificate: Secret | None = None
-    """Your certificate and its chain for all nodes, as PEM text or the path of a PEM file."""
+    """Your certificate and its chain for all nodes, as PEM text or the path of a PEM file. It must
+    cover `bind` or the addresses of all hosts."""
     key: Secret | None = Field(default=None, repr=False)
     """The private key of `certificate`, as PEM text or the path of a PEM file."""
     authority: Secret | None = None

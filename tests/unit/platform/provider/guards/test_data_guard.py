@@ -160,7 +160,7 @@ def test_every_field_of_the_stack_file_has_a_class() -> None:
 
 
 def test_the_manual_shows_the_table() -> None:
-    page = REPOSITORY / "docs" / "guides" / "stack-changes.md"
+    page = REPOSITORY / "docs" / "reference" / "stack-file.md"
 
     assert rows.as_markdown() in page.read_text()
 

@@ -20,6 +20,7 @@ from rucket.service.context import GatewayContext
 from rucket.service.index_prefetch import read_index
 from rucket.state.delivery.events import event_of
 from rucket.state.delivery.minio_events import minio_name, minio_record, with_object_details
+from rucket.state.delivery.superseded import is_superseded
 from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
 
@@ -220,6 +221,8 @@ class LiveEvents:
             for event in () if change is None else change.as_s3_events():
                 name = minio_name(event)
                 if not any(each.needs(event, name) for each in subscriptions):
+                    continue
+                if event.is_replicated and is_superseded(entry, snapshot):
                     continue
                 full = with_object_details(event, snapshot)
                 record = minio_record(

@@ -7,9 +7,12 @@ from collections import deque
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
+import msgspec
 import pytest
 
+from rucket.model.records import NULL_VERSION, Content, Tombstone
 from rucket.service.notifications import live_events
+from rucket.state.commands import MergeRemoval, MergeVersion
 from rucket.wire.s3 import event_listening
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
@@ -17,6 +20,7 @@ from tests.support.polling import wait_until_async
 from tests.unit.fakes import ALICE, NOW_MS
 from tests.unit.in_process_client import HOST, Transfer
 from tests.unit.jobs.notification_world import World
+from tests.unit.state.applied_log import metadata
 from tests.unit.wire.user_below import user_below
 
 EVENTS = "events=s3:ObjectCreated:*&events=s3:ObjectRemoved:*"
@@ -257,6 +261,35 @@ async def test_the_events_of_a_deleted_bucket_go_only_to_its_owner(bucket):
 
         keys = [path.removeprefix("photos/") for path in await listener.until("photos/last")]
         assert keys == ["first", "first", "next", "next", "last"]
+
+
+async def test_a_remote_change_that_lost_a_conflict_is_not_reported():
+    world = await new_world()
+
+    async def put(key, hlc, region):
+        commit_id = bytes([hlc]) * 16
+        version = msgspec.structs.replace(
+            metadata(), version_id=commit_id, hlc=hlc, home_region=region
+        )
+        await world.commit(MergeVersion(commit_id, 1, "photos", key, version, Content(b"x")))
+
+    async def delete(key, hlc, region):
+        tombstone = Tombstone(hlc, region)
+        await world.commit(
+            MergeRemoval(bytes([hlc]) * 16, 1, "photos", key, NULL_VERSION, tombstone)
+        )
+
+    await world.put("kept")
+    await delete("deleted", 9, "asia")
+    async with listening(world.alice) as listener:
+        await put("kept", 1, "europe")
+        await delete("kept", 2, "europe")
+        await put("deleted", 3, "europe")
+        await put("brief", 4, "europe")
+        await delete("brief", 5, "europe")
+        await world.put("last")
+
+        assert await listener.until("photos/last") == ["photos/brief"] * 2 + ["photos/last"]
 
 
 async def test_a_slow_listener_gets_an_error_and_delays_no_other(monkeypatch):

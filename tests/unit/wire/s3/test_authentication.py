@@ -97,6 +97,12 @@ class TestVersion2:
         assert (read.status, read.body) == (200, b"body")
         assert read.headers["content-type"] == "text/plain"
 
+    async def test_the_holder_of_a_listing_url_cannot_request_metadata(self) -> None:
+        client = (await setting_with_object()).alice_by_version_2
+
+        assert (await client.follow("GET", "/bucket?metadata=true")).status == 403
+        assert (await client.request("GET", "/bucket?metadata=true")).status == 200
+
     async def test_bucket_of_the_host_is_part_of_the_resource(self) -> None:
         """In virtual-host style the bucket is signed as if it stood in the path."""
         setting = await setting_with_object()

@@ -18,6 +18,8 @@ from rucket.service.sessions.issuing import DURATION_S_MIN, ROLE_DURATION_S_MAX
 from rucket.service.sessions.session_requests import SessionRequest
 from rucket.service.sessions.tokens import LIFETIME_S_MAX, WebOrigin, packed_percent
 from rucket.service.sessions.web_identity import assume_role_with_web_identity
+from rucket.state.iam.kinds import RecordType
+from rucket.state.iam.lookups import find_by_name
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam.call import STS, Operation
 from rucket.wire.s3.protocol.request_conditions import access_of
@@ -158,17 +160,23 @@ def _is_placeholder(call: Call, role_arn: str) -> bool:
     """Returns whether a RoleArn is only there to satisfy an SDK.
 
     An ARN in a local account is not a placeholder, even if its role is missing. Otherwise, deleting
-    or misspelling a narrow role would produce sessions with all of the caller's permissions.
+    or misspelling a narrow role would produce sessions with all of the caller's permissions. The
+    same applies to the name of a role in the caller's account with a mistyped account ID.
     """
     if _PLACEHOLDER_ARN.fullmatch(role_arn):
         return True
     settings = call.context.settings
     if not settings.accepts_placeholder_roles:
         return False
+    account_id, name = call.request.requester.account_id, role_arn.rpartition("/")[2]
+    if _ROLE_ARN.fullmatch(role_arn) and call.context.index.read(
+        lambda snapshot: find_by_name(snapshot, account_id, RecordType.ROLE, name)
+    ):
+        return False
     found = re.search("[0-9]{12}", role_arn)
     if found is None:
         return True
-    return found[0] != call.request.requester.account_id and not call.context.index.read(
+    return found[0] != account_id and not call.context.index.read(
         lambda snapshot: is_known_account(settings, snapshot, found[0])
     )
 

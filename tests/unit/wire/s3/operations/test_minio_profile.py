@@ -163,6 +163,14 @@ def test_a_missing_role_in_a_local_account_is_not_a_placeholder(store):
         assert caller.assume(f"arn:aws:iam:{store.account}:role/typo") == "ValidationError"
 
 
+@pytest.mark.parametrize("account", ["", "12345678901", "123456789012"])
+def test_a_local_role_with_a_wrong_account_is_not_a_placeholder(store, account):
+    store.restart(accepts_placeholder_roles=True)
+    store.role("narrow", reading("a/"))
+    app = store.user("app", reading(""))
+    assert app.assume(f"arn:aws:iam::{account}:role/narrow") == "AccessDenied"
+
+
 def test_a_long_session_outlives_key_rotations_and_then_expires(store):
     app = store.user("app", reading(""))
     assert app.call("AssumeRole", DurationSeconds=_DAY_S).code == "ValidationError"

@@ -128,6 +128,8 @@ def _read(item: Path | Remote) -> Iterator[tuple[IO[bytes], dict[str, str]]]:
                 for name, value in response.getheaders()
                 if name.lower().startswith((*_CONTENT_HEADERS, "content-length", "x-amz-meta-"))
             }
+            # With this header, the copy would be extracted over the target's objects.
+            headers.pop("x-amz-meta-snowball-auto-extract", None)
             yield response, headers
         return
     if not item.is_file():

@@ -5,6 +5,7 @@ from functools import partial
 import httpx
 import pytest
 
+from tests.support.clients import regional_client
 from tests.support.image_mc import run_image_mc
 from tests.support.server import ROOT, RucketProcess, free_ports
 
@@ -35,6 +36,20 @@ def test_an_init_script_publishes_one_prefix_and_can_run_again(mc, store):
         assert stranger.get("/site/ä b%2B.html").status_code == 403
         assert mc("anonymous set none s/site/seed/").returncode == 0
         assert stranger.get(page.url).status_code == 403
+
+
+def test_a_copy_of_a_stored_snowball_archive_is_not_extracted(mc, store):
+    mc("mb s/archives")
+    mc("cp 'seed/ä b+.html' s/archives/a")
+    regional_client(store, store.region).copy_object(
+        Bucket="archives",
+        Key="snowball.tar",
+        CopySource="archives/a",
+        Metadata={"snowball-auto-extract": "true"},
+        MetadataDirective="REPLACE",
+    )
+
+    assert mc("cp s/archives/snowball.tar s/archives/copy.tar").stderr == ""
 
 
 def test_mistakes_fail_with_their_cause(mc, store, tmp_path):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.database.completeness import require_complete
 from rucket.database.history import require_active
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import DATABASE_FORMAT_VERSION, Mark, Status
@@ -58,6 +59,7 @@ def check_database(database: Database, owner: bytes, bound: Mark | None) -> Head
     if head is not None:
         require_owner(head, owner)
         require_active(head, (bound or head.mark).cluster_id)
+        require_complete(database)
     elif bound is not None:
         raise ConfigurationError(
             "the database at database.url has no Rucket tables, but this data directory belongs "

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.database.batches import decode_changes
+from rucket.database.completeness import require_complete
 from rucket.database.history import contains, report_rollback, require_active
 from rucket.database.local_copy import read_small_tables
 from rucket.model.errors import CorruptionError
@@ -40,6 +41,7 @@ class Follower:
     def __init__(self, database: Database, copy: LocalCopy, bound: Mark, tasks: Tasks) -> None:
         self._database, self._copy, self._bound, self._tasks = database, copy, bound, tasks
         self._verified: set[tuple[bytes, Mark]] = set()
+        self._complete_term: int | None = None
 
     async def refresh(self, peers: Mapping[str, Mark]) -> Head:
         """Updates the copy to a head that is no older than this call, and returns that head.
@@ -69,8 +71,13 @@ class Follower:
                 return head
 
     def _read(self, mark: Mark, witnesses: Mapping[Mark, str]) -> _Update:
+        # The check is repeated after a failed read, because the outage may have been a restore.
+        complete_term, self._complete_term = self._complete_term, None
         head, batches = self._database.read_changes(mark.position, BATCHES_PER_READ)
         self._verify(head, witnesses)
+        if head.mark.term != complete_term:
+            require_complete(self._database)
+        self._complete_term = head.mark.term
         lag = head.mark.position - mark.position
         continues = not lag or (bool(batches) and batches[0].first == mark.position + 1)
         if continues and lag <= LAG_ENTRIES_MAX and not self._copy.is_empty:

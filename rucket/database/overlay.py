@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.database.completeness import fetch_if_complete
 from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.ports.database import DatabaseUnavailableError, KeyRange, stored_key
 from rucket.ports.index import SMALL_TABLES, Table, Transaction
@@ -34,6 +35,7 @@ class RemoteRows:
 
     def __init__(self, source: RowSource, mark: Mark) -> None:
         self._source, self._mark = source, mark
+        self._is_complete = False
         self.rows: Changes = {}
         self.ranges: dict[KeyRange, list[Row]] = {}
 
@@ -51,9 +53,10 @@ class RemoteRows:
 
     def _load(self, keys: Collection[bytes], ranges: Collection[KeyRange]) -> bool:
         has_rows = False
-        if keys:
-            head, rows = self._source.fetch(keys)
+        if keys or not self._is_complete:  # A commit would hide that rows are missing.
+            head, rows = fetch_if_complete(self._source, keys)
             self._check(head)
+            self._is_complete = True
             self.rows.update({key: rows.get(key) for key in keys})
             has_rows = bool(rows)
         if ranges:

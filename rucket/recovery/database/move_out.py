@@ -17,8 +17,10 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.database.binding import ID_SIZE_BYTES
+from rucket.database.completeness import require_complete
 from rucket.database.history import RolledBackError, contains, require_active
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
+from rucket.model.errors import ConfigurationError
 from rucket.ports.database import Status
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
@@ -30,6 +32,7 @@ from rucket.store.checkpoints.files import verify_checkpoint, write_checkpoint
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import read_entries
 from rucket.store.wal.repair import create_empty_log
+from rucket.store.wal.segment_files import segment_names
 from rucket.store.wal.wal import Wal
 
 if TYPE_CHECKING:
@@ -83,9 +86,15 @@ def _signature(node: StoppedNode) -> bytes:
 
 
 def _cancel_move_in(node: StoppedNode, head: Head) -> None:
+    archive = node.embedded_archive(head.mark)
+    has_log = any(segment_names(each.disk, each.log) for each in (archive, node.directory))
+    if head.status is Status.ACTIVE and head.mark.position and not has_log:
+        raise ConfigurationError(
+            f"the move cannot be cancelled, because {archive.root} no longer contains this node's "
+            "metadata. Start the nodes with database.url, stop them, and repeat this command"
+        )
     if not node.database.replace_head(head, head.mark, Status.RETIRED):
         raise DatabaseChangedError
-    archive = node.embedded_archive(head.mark)
     # An attempt to start the node may have created a new index.
     if newer := [name for name in metadata_in(archive) if name in metadata_in(node.directory)]:
         aside = node.subdirectory(ARCHIVE_PREFIX + node.random.token_bytes(4).hex())
@@ -102,6 +111,7 @@ def _keep_only_blobs(node: StoppedNode) -> None:
 
 
 def _take_metadata(node: StoppedNode, head: Head) -> int:
+    require_complete(node.database)
     staging, disk = node.subdirectory(_STAGING), node.directory.disk
     for path in (posixpath.dirname(staging.index), staging.checkpoints, staging.log):
         disk.make_directory(path)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.database.binding import ID_SIZE_BYTES, write_binding
+from rucket.database.completeness import require_complete
 from rucket.database.history import contains
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import Mark, Status, stored_key
@@ -48,6 +49,7 @@ def recover(node: StoppedNode, *, is_confirmed: bool) -> str:
             f"{node.directory.root} has not used a database. Run this command on the other nodes"
         )
     _check_recoverable(bound, head)
+    require_complete(node.database)
     if head.status is Status.ACTIVE and contains(node.database, head, bound):
         return f"The database contains everything that node {node.name} has recorded."
     if not is_confirmed:

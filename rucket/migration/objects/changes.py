@@ -124,8 +124,10 @@ class Changes:
         with self.isolating(stored):
             found = await self._source.read_attributes(pair.listed, None, stored)
             self._report.rechecked += 1
-        expected = stored.tags, stored.retention, bool(stored.legal_hold)
-        if found is not None and (found.tags, found.retention, bool(found.legal_hold)) != expected:
+            expected = stored.tags, stored.retention, bool(stored.legal_hold)
+            if (found.tags, found.retention, bool(found.legal_hold)) == expected:
+                found = None
+        if found is not None:
             await self._enqueue(_Queued(found))
 
     async def remove(self, version: StoredVersion) -> None:

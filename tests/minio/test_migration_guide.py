@@ -196,7 +196,7 @@ def _shapes(report):
 
 def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> None:
     blocks = [block for _, language, block in BLOCK.findall(_GUIDE) if language == "sh"]
-    _, export, dry_run, real_run, copy, final_copy, clean_up = blocks
+    _, export, dry_run, real_run, copy, final_copy, clean_up, _ = blocks
     (tmp_path / "minio").mkdir()
     config = {"server": {"workers": 1}}
     with (
@@ -275,3 +275,18 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         assert len(new.get_bucket_lifecycle_configuration(Bucket="photos")["Rules"]) == 3
         lock = new.get_object_lock_configuration(Bucket="records")["ObjectLockConfiguration"]
         assert lock["Rule"]["DefaultRetention"] == {"Mode": "GOVERNANCE", "Days": 1}
+
+
+def test_the_guides_command_finds_the_objects_that_minio_hides(tmp_path, mc):
+    (command,) = re.findall(r"^find .*", _GUIDE, re.MULTILINE)
+    (tmp_path / "file").write_text("data")
+    (tmp_path / "minio").mkdir()
+    with running_minio(tmp_path / "minio") as minio:
+        mc.alias("m", *minio)
+        mc("mb", "m/nested")
+        for key in ("a", "a.b", "a/b", "a/c/d", "ab", "b/c"):
+            mc("put", "file", f"m/nested/{key}")
+    drive = next(tmp_path.rglob(".minio.sys")).parent
+
+    found = subprocess.check_output(["/bin/sh", "-c", command], cwd=drive, text=True)
+    assert found.split() == ["nested/a/b/", "nested/a/c/d/"]

@@ -218,3 +218,30 @@ def test_encrypted_objects_move_over_tls_and_sse_c_is_named(tmp_path, server):
         assert _import(source, server, *arguments, "--accept-missing", exit_code=1)["finished"]
         old.delete_object(Bucket=bucket, Key="c")
         assert history(client_of(server), bucket) == history(old, bucket)
+
+
+def test_the_first_key_may_contain_a_control_character(minio, server, bucket):
+    _client(minio).put_object(Bucket=bucket, Key="\x01")
+
+    assert _import(minio, server, bucket, "--finish")["confirmed"] == 1
+
+
+def test_a_key_that_minio_hides_below_another_key_is_named_and_kept(minio, server, bucket):
+    old = _client(minio)
+    old.put_object(Bucket=bucket, Key="a/b/c/d", Body=b"hidden")
+    _import(minio, server, bucket)
+    old.put_object(Bucket=bucket, Key="a/b")
+
+    report = _import(minio, server, bucket, "--finish", exit_code=1)
+    assert [(p["key"], "'a/b'" in p["reason"]) for p in report["problems"]] == [("a/b/c/d", True)]
+    assert not report["finished"]
+    assert any("Hidden objects" in each for each in report["warnings"])
+    assert _import(minio, server, bucket, "--finish", "--accept-missing", exit_code=1)["finished"]
+    assert client_of(server).get_object(Bucket=bucket, Key="a/b/c/d")["Body"].read() == b"hidden"
+
+
+def test_parts_with_gaps_in_their_numbers_can_be_read_as_on_minio(minio, server, bucket):
+    upload_parts(_client(minio), bucket, "key", {2: 5 * MIB, 7: 9}, ChecksumAlgorithm="SHA256")
+    _import(minio, server, bucket)
+
+    assert history(client_of(server), bucket) == history(_client(minio), bucket)

@@ -105,7 +105,8 @@ class Changes:
         copy = None
         with self.isolating(pair.listed):
             if self._options.is_dry_run:
-                await self._transfers.probe(pair.listed)
+                is_encrypted = await self._transfers.probe(pair.listed)
+                self.encrypted_count += is_encrypted
                 self._report.copied += 1
                 self._report.copied_bytes += pair.listed.size_bytes
             else:

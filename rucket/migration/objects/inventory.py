@@ -138,6 +138,13 @@ class Inventory:
         """Yields the imported versions that the source has not listed."""
         return (_decode_stored(entry) for (entry,) in self._rows(_UNLISTED))
 
+    def listed_ancestor(self, key: str) -> str:
+        """Returns a listed key such as ``a`` for the key ``a/b/c``, or an empty string."""
+        while key := key.rpartition("/")[0]:
+            if list(self._rows("SELECT 1 FROM listed WHERE key = ? LIMIT 1", key)):
+                break
+        return key
+
     def not_imported(self) -> Iterator[tuple[StoredVersion, bool]]:
         """Yields each version from another writer, and whether the source also has its key."""
         return ((_decode_stored(a), bool(b)) for a, b in self._rows(_NOT_IMPORTED))
@@ -150,7 +157,7 @@ class Inventory:
         """Yields the versions that were passed to `add_absent`."""
         return (_decode_stored(entry) for (entry,) in self._rows("SELECT entry FROM absent"))
 
-    def _rows(self, query: str, *parameters: bool) -> Iterator[Any]:
+    def _rows(self, query: str, *parameters: bool | str) -> Iterator[Any]:
         return self._database.execute(query, parameters)
 
 

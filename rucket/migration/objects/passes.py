@@ -12,7 +12,7 @@ from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError
 from rucket.migration.objects.inventory import open_inventory
 from rucket.migration.objects.report import BucketReport
-from rucket.migration.objects.source import SourceBucket
+from rucket.migration.objects.source import SourceBucket, UncopyableError
 from rucket.migration.objects.target import TargetBucket
 from rucket.migration.objects.workers import drain
 from rucket.model.errors import OperatingError
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _ORDER_MARGIN_MS: Final = 1000
+_HIDDEN_OBJECTS: Final = '"Hidden objects" in the guide "Moving from MinIO"'
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,9 @@ class ObjectImport:
         passes = [_BucketPass(self, BucketReport(*names)) for names in buckets.items()]
         for each in passes:
             await each.attempt(each.run)
+        # A writer that was left running may change one bucket while the next bucket is copied.
+        for each in passes:
+            await each.attempt(each.confirm)
         unfinished = [each for each in passes if not each.report.finished]
         if all(each.report.confirmed is not None for each in unfinished):
             for each in unfinished:
@@ -67,6 +71,7 @@ class _BucketPass:
         self._target = TargetBucket(job.target, report.destination)
         self._changes = Changes(self._source, self._target, job.options, job.observer, report)
         self._exists = False
+        self._expected: tuple[bytes, int] | None = None
         self._newest_ms = job.target.clock.wall_ms()
 
     async def attempt(self, step: Callable[[], Awaitable[None]]) -> None:
@@ -89,8 +94,11 @@ class _BucketPass:
             accepted_count = report.failed_permanently if options.accepts_missing else 0
             if not options.finishes or options.is_dry_run or report.failed > accepted_count:
                 return
-            fingerprint = inventory.fingerprint()
-        await self._confirm(fingerprint, kept_count)
+            self._expected = inventory.fingerprint(), kept_count
+
+    async def confirm(self) -> None:
+        if self._expected is not None:
+            await self._compare_again(*self._expected)
 
     async def finish(self) -> None:
         await self._target.control(ImportControl("finish", pass_id=self._target.state.pass_id))
@@ -219,6 +227,11 @@ class _BucketPass:
         async def check(version: StoredVersion) -> None:
             with changes.isolating(version):
                 if not await self._source.is_absent(version):
+                    if self._source.is_minio and (other := inventory.listed_ancestor(version.key)):
+                        raise UncopyableError(
+                            f"MinIO no longer lists this key, because the key {other!r} hides it. "
+                            f"The copy was kept, but may be outdated. See {_HIDDEN_OBJECTS}"
+                        )
                     raise OperatingError(
                         f"the source's listing is incomplete: it omits version "
                         f"{version.version_id} of {version.key!r}, which still exists. Nothing "
@@ -253,6 +266,17 @@ class _BucketPass:
         ):
             if applies:
                 self.report.warn(text)
+        if source.is_minio:
+            self.report.warn(
+                "If the keys a and a/b both exist, MinIO does not list a/b, which is then not "
+                f"copied. See {_HIDDEN_OBJECTS}"
+            )
+        opposite = {"Enabled": "Suspended", "Suspended": "Enabled"}.get(source.versioning or "")
+        if opposite and await self._target.has_setting("versioning", f">{opposite}<".encode()):
+            self.report.warn(
+                f"Versioning is {source.versioning} in the source, but {opposite} in Rucket. "
+                "Check this setting before you switch the applications"
+            )
         if encrypted_count and not await self._target.has_setting("encryption", b"<SSEAlgorithm>"):
             self.report.warn(
                 "Encrypted versions are stored unencrypted, because Rucket's bucket has no "
@@ -260,7 +284,7 @@ class _BucketPass:
                 encrypted_count,
             )
 
-    async def _confirm(self, fingerprint: bytes, kept_count: int) -> None:
+    async def _compare_again(self, fingerprint: bytes, kept_count: int) -> None:
         """Lists both stores again. Only the versions that the pass has named may differ."""
         report = self.report
         with open_inventory() as inventory:

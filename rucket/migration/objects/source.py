@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from rucket.ports.http_streams import StreamedResponse
     from rucket.wire.xml.reader import Element
 
+_FIRST_ENTRY: Final = {"encoding-type": "url", "max-keys": "1"}
 _ABSENT_CODES: Final = frozenset({"NoSuchKey", "NoSuchVersion"})
 _UNSET_CODES: Final = frozenset(
     """
@@ -102,7 +103,7 @@ class SourceBucket:
         lock = await self._setting("object-lock", "ObjectLockEnabled")
         self.has_locks = None if lock is None and self.versioning != "" else lock == "Enabled"
         try:
-            root = await self.connection.document(self.name, {"versions": "", "max-keys": "1"})
+            root = await self.connection.document(self.name, {"versions": "", **_FIRST_ENTRY})
             self.lists_versions = root.name in VERSIONS_ROOTS
         except RejectedError as error:
             if self.versioning != "" and not error.is_unsupported:
@@ -113,7 +114,7 @@ class SourceBucket:
         if not self.lists_versions:
             if self.versioning:
                 raise OperatingError("the bucket is versioned, but the source lists no versions")
-            await self.connection.document(self.name, {"list-type": "2", "max-keys": "1"})
+            await self.connection.document(self.name, {"list-type": "2", **_FIRST_ENTRY})
 
     async def _setting(self, name: str, element: str) -> str | None:
         try:
@@ -231,6 +232,8 @@ class SourceBucket:
             with suppress(RejectedError, KeyError, ValueError):
                 sizes = await read(version, count)
                 if len(sizes) == count and sum(sizes.values()) == version.size_bytes:
+                    if self.is_minio:  # Its readers address parts by position, despite any gaps.
+                        sizes = {n: sizes[old] for n, old in enumerate(sorted(sizes), 1)}
                     return tuple(ImportedPart(*each) for each in sorted(sizes.items()))
         return ()
 

@@ -87,11 +87,13 @@ class Transfers:
         self._slots = Slots(self._tasks, options.concurrency)
         self._large_count = 0
 
-    async def probe(self, version: Listed) -> None:
-        """Checks that a version, its tags and its locks are readable."""
-        if not version.is_delete_marker:
-            headers = await self._read(version, range(min(1, version.size_bytes)), _headers_of)
-            await self._source.read_attributes(version, headers, None)
+    async def probe(self, version: Listed) -> bool:
+        """Checks access to a version, its tags and its locks. Returns whether it is encrypted."""
+        if version.is_delete_marker:
+            return False
+        headers = await self._read(version, range(min(1, version.size_bytes)), _headers_of)
+        await self._source.read_attributes(version, headers, None)
+        return "x-amz-server-side-encryption" in headers
 
     async def copy(self, pair: Pair, *, trusts_etag: bool = True) -> Copy:
         """Stores a large version, or reads a small version for the caller to send in a batch."""

@@ -1,5 +1,6 @@
 """Passes converge on the source's history, and never trust a bad listing."""
 
+import itertools
 import random
 
 import pytest
@@ -9,6 +10,10 @@ from tests.unit.fakes import NOW_MS
 from tests.unit.migration.objects.stores import error
 
 _KEYS = ["a b", "a+b", "a%2Fb", "/a", "a//b", "../é", "a/", "\x01<&", "\U0001f600", "\uff5e"]
+
+
+def _is_page(query):
+    return query.get("max-keys") == "1000"
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -89,7 +94,7 @@ async def test_a_bad_listing_removes_nothing(stores, damage):
     await stores.run()
     before = source.history()
     del source.versions[0]
-    source.alter = lambda _, query, sent: "encoding-type" in query and (200, {}, damage(sent[2]))
+    source.alter = lambda _, query, sent: _is_page(query) and (200, {}, damage(sent[2]))
 
     assert "listing" in (await stores.run()).error
     assert not (await stores.run(finishes=True, accepts_missing=True)).finished
@@ -146,9 +151,13 @@ async def test_a_finished_import_refuses_further_passes(stores):
 
 async def test_a_write_during_the_last_pass_keeps_every_bucket_unfinished(stores):
     stores.source.put("a")
-    stores.after_request = lambda target: (
-        "/two?x-rucket-import-c" in target and stores.source.put("a")
-    )
+    listing_numbers = itertools.count(1)
+
+    def write_before_the_last_listing(_, query, __):
+        if "key-marker" in query and next(listing_numbers) == 3:  # Each listing ends with this.
+            stores.source.put("a")
+
+    stores.source.alter = write_before_the_last_listing
     one, two = await stores.run_all({"one": "one", "two": "two"}, finishes=True)
 
     assert "Stop all writers" in two.error
@@ -159,9 +168,7 @@ async def test_an_object_that_changes_during_a_pass_is_left_to_the_next_pass(sto
     source = stores.source
     source.is_versioned = False
     source.put("a", b"old")
-    source.alter = lambda _, query, sent: (
-        "encoding-type" in query and source.put("a", b"new") and sent
-    )
+    source.alter = lambda _, query, sent: _is_page(query) and source.put("a", b"new") and sent
     report = await stores.run()
 
     assert (report.deferred, report.copied, report.failed) == (1, 0, 0)
@@ -245,3 +252,33 @@ async def test_no_such_key_does_not_prove_that_a_delete_marker_is_gone(stores, i
     assert "still exists" in (await stores.run()).error
     source.versions.remove(marker)
     assert (await stores.run()).removed == 1
+
+
+async def test_a_write_to_an_earlier_bucket_keeps_the_import_unfinished(stores):
+    stores.source.put("a")
+    stores.after_request = lambda target: target == "/two" and stores.source.put("late")
+    one, two = await stores.run_all({"one": "one", "two": "two"}, finishes=True)
+
+    assert "Stop all writers" in one.error
+    assert (one.finished, two.finished) == (False, False)
+
+
+@pytest.mark.parametrize("statuses", [("Suspended", "Enabled"), ("Enabled", "Suspended")])
+async def test_a_different_versioning_status_is_reported(stores, statuses):
+    stores.source.put("a")
+    warnings = []
+    for status in statuses:
+        stores.source.alter = lambda _, query, sent, status=status: (
+            "versioning" in query and (*sent[:2], sent[2].replace(b"Enabled", status.encode()))
+        )
+        warnings.append(any("Versioning" in each for each in (await stores.run()).warnings))
+
+    assert warnings == [False, True]
+
+
+async def test_a_dry_run_warns_before_encrypted_data_is_stored_unencrypted(stores):
+    stores.source.put("a", headers={"x-amz-server-side-encryption": "AES256"})
+    stores.source.put("b")
+    warnings = (await stores.run(is_dry_run=True)).warnings
+
+    assert [count for text, count in warnings.items() if "unencrypted" in text] == [1]

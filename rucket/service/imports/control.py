@@ -33,8 +33,7 @@ async def control_import(
         InvalidArgument: The source is missing.
         InvalidBucketState: The state of the import or the deployment does not allow the change.
     """
-    if context.index.read(cluster_version) < IMPORTS_VERSION:
-        raise _needs_upgrade("this cluster")
+    check_supports_imports(context)
     if not is_home_region(context.settings, bucket):
         home = home_of(context.settings, bucket)
         raise InvalidBucketState(f"Send the import to this bucket's home region, which is {home}.")
@@ -54,6 +53,12 @@ async def control_import(
     if is_begin and state.pass_id != pass_id:
         raise InvalidBucketState(STALE_PASS.message)
     return state
+
+
+def check_supports_imports(context: ServiceContext) -> None:
+    """Raises InvalidBucketState if this cluster's version is too old for imports."""
+    if context.index.read(cluster_version) < IMPORTS_VERSION:
+        raise _needs_upgrade("this cluster")
 
 
 async def _check_regions(context: ServiceContext) -> None:

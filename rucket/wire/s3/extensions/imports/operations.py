@@ -22,7 +22,7 @@ from rucket.model.records import Content, Stream
 from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.authorization.admin_actions import IMPORT_OBJECTS, authorize_admin_action
-from rucket.service.imports.control import control_import
+from rucket.service.imports.control import check_supports_imports, control_import
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.passes import ImportPass
 from rucket.service.imports.uploads import find_pieces, upload_template
@@ -182,6 +182,8 @@ def _check_storage_class(context: ServiceContext, name: str) -> None:
 
 def _authorized_bucket(request: S3Request, context: ServiceContext) -> BucketInfo:
     authorize_admin_action(context.settings, access_of(request, IMPORT_OBJECTS))
+    # After NoSuchBucket, the client would create a bucket that cannot ignore ACLs yet.
+    check_supports_imports(context)
     return context.index.read(lambda snapshot: existing_bucket(snapshot, request.bucket or ""))
 
 

@@ -190,3 +190,9 @@ async def test_regions_and_restores_keep_the_ids_and_exclude_writers(sites):
         assert (await copy.ok("GET", "/b")).body == b"same date"
         assert (await copy.send("DELETE", "/b")).error_code == REFUSED
     assert await copy.control("begin") == "running"
+
+
+async def test_the_need_for_an_upgrade_is_reported_before_the_client_creates_a_bucket(sites):
+    bucket = Destination((await sites.add(version=5)).gateway)
+
+    assert b"finish-upgrade" in (await bucket.send("GET", "?x-rucket-import")).body

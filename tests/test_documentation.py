@@ -188,9 +188,8 @@ def test_metrics_that_pages_name_exist() -> None:
 
 
 @pytest.mark.parametrize("page", _PAGES)
-def test_configurations_that_a_page_shows_are_valid(page: str, tmp_path: Path, monkeypatch) -> None:
+def test_configurations_that_a_page_shows_are_valid(page: str, tmp_path: Path) -> None:
     """A server takes each of them as it stands."""
-    monkeypatch.setenv("TEST_RUCKET_DATABASE", "1")
     file = tmp_path / "rucket.toml"
     for _, language, text in BLOCK.findall(_PAGES[page]):
         if language == "toml" and "[[users]]" not in text:  # those are accounts for a proof kit

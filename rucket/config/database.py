@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from pathlib import Path
 from typing import Final, Self
@@ -12,9 +11,6 @@ from pydantic import Field, field_validator, model_validator
 
 from rucket.config.endpoints import read_secret_file
 from rucket.config.section import Section
-
-TEST_SWITCH: Final = "TEST_RUCKET_DATABASE"
-"""The environment variable without which the server refuses `database.url`."""
 
 _USER_PASSWORD: Final = re.compile(r"\w+://[^/?@:]*:[^?]*@")
 _PASSWORD_PARAMETER: Final = re.compile(r"[?&]\s*\w*password\s*=")
@@ -43,8 +39,6 @@ class DatabaseSettings(Section):
     def _check_url(cls, url: str) -> str:
         if not url:
             return url
-        if os.environ.get(TEST_SWITCH) != "1":
-            raise ValueError("this release cannot store metadata in a database. Remove the setting")
         if not url.startswith(("postgresql://", "postgres://")) or not url.isprintable():
             raise ValueError("the URL must have the form postgresql://USER@HOST:PORT/DATABASE")
         if _USER_PASSWORD.match(url) or _PASSWORD_PARAMETER.search(unquote(url)):

@@ -8,12 +8,11 @@ import pytest
 from botocore.exceptions import ClientError
 from psycopg.errors import LockNotAvailable
 
-from rucket.config.database import TEST_SWITCH
 from rucket.database.postgres.statements import TABLES
 from tests.support.cluster import NAMES, QUICK_REBALANCING, Cluster, blob_files_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
-from tests.support.postgres import DatabaseCluster, Postgres, allow_database
+from tests.support.postgres import DatabaseCluster, Postgres
 from tests.support.server import free_port_pair
 
 BODIES = {"inline": b"small", "dir/packed": os.urandom(50_000), "dir/file": os.urandom(1_500_000)}
@@ -26,8 +25,7 @@ def postgres():
 
 
 @pytest.fixture
-def user(postgres, monkeypatch):
-    allow_database(monkeypatch)
+def user(postgres):
     return postgres.new_user()
 
 
@@ -144,7 +142,7 @@ def test_all_nodes_stop_and_keep_their_blobs_after_a_restore(cluster, postgres, 
 
 
 @pytest.mark.slow
-def test_a_directory_opens_only_with_its_own_metadata(cluster, postgres, tmp_path, monkeypatch):
+def test_a_directory_opens_only_with_its_own_metadata(cluster, postgres, tmp_path):
     server = cluster.servers["one"]
     server.stop()
     del server.config["database"]
@@ -165,6 +163,3 @@ def test_a_directory_opens_only_with_its_own_metadata(cluster, postgres, tmp_pat
     embedded.stop()
     embedded.config["database"] = server.config["database"]
     assert "has embedded metadata" in _refusal(embedded)
-
-    monkeypatch.delenv(TEST_SWITCH)
-    assert "cannot store metadata in a database" in _refusal(stranger)

@@ -16,7 +16,6 @@ from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.toxiproxy import ensure_toxiproxy
 from tests.support.patroni import running_patroni, url_of
 from tests.support.polling import wait_until
-from tests.support.postgres import allow_database
 from tests.support.postgres_relay import postgres_relay
 
 
@@ -49,8 +48,7 @@ class LoseCommitResponses:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("rounds", [0, pytest.param(2, marks=pytest.mark.slow)])
-def test_no_write_is_lost_or_reordered_by_database_faults(monkeypatch, rounds):
-    allow_database(monkeypatch)
+def test_no_write_is_lost_or_reordered_by_database_faults(rounds):
     progress = Progress(Console(stderr=True))
     with ExitStack() as stack:
         patroni = stack.enter_context(running_patroni())

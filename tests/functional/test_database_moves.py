@@ -28,7 +28,7 @@ from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from tests.support.cluster import NAMES, Cluster, blob_files_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
-from tests.support.postgres import DatabaseCluster, Postgres, allow_database
+from tests.support.postgres import DatabaseCluster, Postgres
 from tests.support.toml_text import to_toml
 
 SIZES = (10, 20_000, 300_000)
@@ -41,8 +41,7 @@ def postgres():
 
 
 @pytest.fixture
-def user(postgres, monkeypatch):
-    allow_database(monkeypatch)
+def user(postgres):
     return postgres.new_user()
 
 

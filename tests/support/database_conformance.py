@@ -12,7 +12,7 @@ import pytest
 from conformance import __main__ as kit
 from rucket_platform.targets.local_cluster import NodeLocation, combined_target, local_cluster
 from rucket_platform.targets.local_server import LocalServer
-from tests.support.postgres import Postgres, allow_database
+from tests.support.postgres import Postgres
 
 
 @contextmanager
@@ -28,6 +28,5 @@ def database_target(*_, settings, users):
 
 if __name__ == "__main__":
     with pytest.MonkeyPatch.context() as patch:
-        allow_database(patch)
         patch.setattr(kit, "selected_target", database_target)
         raise SystemExit(kit.main())

@@ -11,7 +11,6 @@ from pathlib import Path
 import psutil
 import psycopg
 
-from rucket.config.database import TEST_SWITCH
 from tests.support.certificates import write_certificate
 from tests.support.cluster import Cluster
 from tests.support.polling import wait_until
@@ -128,7 +127,7 @@ class Postgres:
 
 
 class DatabaseCluster(Cluster):
-    """A cluster with the given ``[database]`` table. Call `allow_database` first."""
+    """A cluster with the given ``[database]`` table."""
 
     def __init__(self, directory, database, **options):
         self.database = database
@@ -138,8 +137,3 @@ class DatabaseCluster(Cluster):
         server = super().server(name, *new_peers)
         server.config["database"] = self.database
         return server
-
-
-def allow_database(monkeypatch):
-    """Makes this process and its servers accept `database.url`."""
-    monkeypatch.setenv(TEST_SWITCH, "1")

@@ -47,8 +47,6 @@ class RucketOnPostgres(Rucket):
             "password_file": str(home / "password"),
         }
         super().__init__(folder, node_count, name="PostgreSQL", settings={"database": database})
-        for server in self.servers:
-            server.environment = {**server.environment, "TEST_RUCKET_DATABASE": "1"}
 
     @override
     def __enter__(self) -> Self:

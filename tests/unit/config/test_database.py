@@ -2,13 +2,7 @@
 
 import pytest
 
-from rucket.config.database import TEST_SWITCH
 from rucket.config.settings import Settings
-
-
-def test_the_setting_is_refused_without_the_test_switch():
-    with pytest.raises(ValueError, match="cannot store metadata in a database"):
-        Settings(database={"url": "postgresql://localhost/rucket"})
 
 
 @pytest.mark.parametrize(
@@ -20,8 +14,7 @@ def test_the_setting_is_refused_without_the_test_switch():
         ("postgresql://user@localhost:1,[::1]:2/rucket", "needs a cluster"),
     ],
 )
-def test_an_invalid_url_is_refused_without_revealing_a_password(monkeypatch, url, message):
-    monkeypatch.setenv(TEST_SWITCH, "1")
+def test_an_invalid_url_is_refused_without_revealing_a_password(url, message):
 
     with pytest.raises(ValueError, match=message) as failure:
         Settings(database={"url": url})

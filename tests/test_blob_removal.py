@@ -76,6 +76,8 @@ _WITHOUT_BLOB_FILES = (
     "datadir/damaged_metadata.py",
     "daemon/index_repair.py",
     "recovery/accept_index.py",
+    "recovery/database/move_out.py",
+    "recovery/database/stopped_node.py",
     "recovery/leave_cluster.py",
     "recovery/log_repair.py",
     "datadir/access.py",
@@ -108,6 +110,11 @@ _UNPUBLISHED_CALLERS = {
     "service/s3/ingest.py",
 }
 """The writers of blobs. Only they can know that an id was never returned."""
+
+
+def teardown_module():
+    """Frees the syntax trees, which would slow down every garbage collection in later tests."""
+    _modules.cache_clear()
 
 
 @cache

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from http import HTTPStatus
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from rucket.migration.objects.connection import (
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from rucket.ports.http_streams import StreamedResponse
     from rucket.wire.xml.reader import Element
 
+_BEFORE_SLASH: Final = tuple(map(chr, range(ord(" "), ord("/"))))
 _FIRST_ENTRY: Final = {"encoding-type": "url", "max-keys": "1"}
 _ABSENT_CODES: Final = frozenset({"NoSuchKey", "NoSuchVersion"})
 _UNSET_CODES: Final = frozenset(
@@ -126,16 +128,16 @@ class SourceBucket:
 
     async def list_into(self, record: Callable[[list[Listed]], int]) -> None:
         """Passes each page to `record`, which returns the number of new entries."""
-        progress, last_key = ListingProgress(), ""
-        marker: dict[str, str] | None = {}
+        folders: dict[str, None] = {}
         try:
-            while marker is not None:
-                entries, marker = await self._page(marker)
-                new_count = record(entries)
-                last_key = max([last_key, *(each.key for each in entries)])
-                self.has_version_ids |= any(each.version_id != NULL_VERSION for each in entries)
-                if marker is not None:
-                    progress.advance(marker, has_new_entries=new_count > 0)
+            last_key = await self._list_prefix("", record, folders)
+            # SeaweedFS visits the folder a/ before the key a.b, which sorts earlier. If a page ends
+            # inside the folder, the next page therefore skips that key.
+            done_count = 0
+            while pending := list(folders)[done_count:]:
+                done_count += len(pending)
+                for folder, character in product(pending, _BEFORE_SLASH):
+                    await self._list_prefix(folder + character, record, folders)
             if self._options.finishes and last_key:
                 after = {"key-marker" if self.lists_versions else "start-after": last_key}
                 if record((await self._page(after)).entries):
@@ -145,6 +147,25 @@ class SourceBucket:
                     )
         except (IncompleteListingError, RejectedError, TransientError) as error:
             raise OperatingError(f"the source's listing is incomplete: {error}") from error
+
+    async def _list_prefix(
+        self, prefix: str, record: Callable[[list[Listed]], int], folders: dict[str, None]
+    ) -> str:
+        """Returns the greatest key. Adds the folders in which SeaweedFS ends a page."""
+        progress, last_key = ListingProgress(), ""
+        marker: dict[str, str] | None = {}
+        while marker is not None:
+            entries, marker = await self._page({"prefix": prefix, **marker} if prefix else marker)
+            new_count = record(entries)
+            last_key = max([last_key, *(each.key for each in entries)])
+            self.has_version_ids |= any(each.version_id != NULL_VERSION for each in entries)
+            if marker is not None:
+                progress.advance(marker, has_new_entries=bool(entries if prefix else new_count))
+                if (self.connection.product or "").startswith("SeaweedFS"):
+                    folder = marker.get("key-marker", "")
+                    while folder := folder.rpartition("/")[0]:
+                        folders[folder] = None
+        return last_key
 
     async def _page(self, marker: Mapping[str, str]) -> Page:
         kind = {"versions": ""} if self.lists_versions else {"list-type": "2"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, NoReturn
@@ -16,7 +17,11 @@ from rucket.cli.cluster_backups import verify as verify_cluster_backups
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
 from rucket.config.sources import load_settings
+from rucket.daemon.wiring.database import connect
+from rucket.datadir.metadata_mode import uses_database
 from rucket.observe.log import configure_logging
+from rucket.recovery.database.verify import verify_with_database
+from rucket.recovery.exclusive_access import offline
 from rucket.recovery.verify import verify_data_directory
 
 if TYPE_CHECKING:
@@ -40,7 +45,7 @@ change or repair anything. It checks:
 With BACKUP, a directory or s3://BUCKET/PREFIX, it verifies the output of `rucket backup`.
 
 Settings are loaded as for `rucket serve`. -d is sufficient unless the configuration sets its own
-sealing key.
+sealing key or a database.
 """
 
 _EPILOG: Final = """Examples:
@@ -83,6 +88,12 @@ def verify(
     with ProgressBars() as bars:
         if is_backup(settings.storage.data_dir):
             report = verify_backup(settings.storage.data_dir, bars.show)
+        elif settings.database.is_enabled and uses_database(settings.storage.directory):
+            with (
+                offline(settings.storage.data_dir, is_any_mode=True),
+                closing(connect(settings)) as database,
+            ):
+                report = verify_with_database(settings.storage.directory, database, key, bars.show)
         else:
             report = verify_data_directory(settings.storage.data_dir, key, bars.show)
     _finish(report, output)

@@ -23,7 +23,8 @@ def uses_database(directory: DataDirectory) -> bool:
 
 
 def require_embedded_mode(
-    directory: DataDirectory, advice: str = "This command needs a node with embedded metadata"
+    directory: DataDirectory,
+    advice: str = "This command needs embedded metadata. For `rucket verify`, set database.url",
 ) -> None:
     """Checks that a data directory is new or has embedded metadata.
 

@@ -78,7 +78,7 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
     report = VerifyReport(str(data_dir))
     disk = OsDisk()
     directory = DataDirectory(str(data_dir), disk)
-    key = _check_small_files(directory, sealing_key, report)
+    key = check_small_files(directory, sealing_key, report)
 
     def log_progress(done: int, total: int) -> None:
         progress("log segments", done, total)
@@ -102,20 +102,32 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
     is_rebuildable = can_be_rebuilt(log, checkpoints)
     index = IndexCheck(key, report, progress)
     has_index = _check_index(directory, index, log, report)
-    devices = _open_devices(directory, disk, report)
-    if devices is not None and has_index:
-        for device in devices.by_number.values():
-            check_segments(device, index, report, progress)
-        check_blobs(devices.blobs, index, report, progress)
-    _check_master_keys(KeyRegistry(disk, directory.key_registry), index, report)
-    if devices is not None:
-        for quarantine in devices.quarantine_directories.values():
-            _report_quarantine(Path(quarantine), report)
+    check_devices(directory, index, report, progress, has_index=has_index)
     is_member = is_cluster_node(directory, disk)
     _describe_repairs(report, is_rebuildable=is_rebuildable, is_member=is_member)
     if not is_member:
         _report_fragments(index, report)
     return report
+
+
+def check_devices(
+    directory: DataDirectory,
+    index: IndexCheck,
+    report: VerifyReport,
+    progress: Progress,
+    *,
+    has_index: bool,
+) -> None:
+    """Checks the node's devices and master keys against the rows that `index` has read."""
+    devices = _open_devices(directory, directory.disk, report)
+    if devices is not None and has_index:
+        for device in devices.by_number.values():
+            check_segments(device, index, report, progress)
+        check_blobs(devices.blobs, index, report, progress)
+    _check_master_keys(KeyRegistry(directory.disk, directory.key_registry), index, report)
+    if devices is not None:
+        for quarantine in devices.quarantine_directories.values():
+            _report_quarantine(Path(quarantine), report)
 
 
 def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) -> NodeDevices | None:
@@ -147,7 +159,7 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
     return open_node_devices(directory, opens_fragments=True)
 
 
-def _check_small_files(
+def check_small_files(
     directory: DataDirectory, sealing_key: bytes | None, report: VerifyReport
 ) -> bytes:
     """Checks the identity, node registry and sealing key. Returns the key, or zeros if it is
@@ -261,7 +273,7 @@ _REPAIRS: Final = {
     ),
 }
 
-_CLUSTER_REPAIRS: Final = _REPAIRS | {
+CLUSTER_REPAIRS: Final = _REPAIRS | {
     Area.LOG: (
         "Log: start the node. It replaces a damaged log with data from the other nodes. Run "
         "`rucket repair log` only if the logs of a majority of the nodes are damaged."
@@ -302,7 +314,7 @@ def _describe_repairs(report: VerifyReport, *, is_rebuildable: bool, is_member: 
                 "Restore the data directory from a backup."
             )
         )
-    repairs = _CLUSTER_REPAIRS if is_member else _REPAIRS
+    repairs = CLUSTER_REPAIRS if is_member else _REPAIRS
     report.repairs += [repair for area, repair in repairs.items() if area in areas]
 
 

@@ -33,7 +33,7 @@ from rucket.state.rows import applied_position
 from rucket.state.service_keys import SERVICE_KEY
 
 if TYPE_CHECKING:
-    from rucket.ports.index import Snapshot
+    from rucket.ports.index import IndexReader, Snapshot
     from rucket.recovery.report import Progress, VerifyReport
     from rucket.state.inspection.row_contents import DecodedRow
     from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -83,6 +83,10 @@ class IndexCheck:
         """
         for problem in index.structure_problems():
             self._report.add(Area.INDEX, "SQLite's pages", problem)
+        self.read_rows(index)
+
+    def read_rows(self, index: IndexReader) -> None:
+        """Like `read`, but without checking the pages of the storage engine."""
         with index.snapshot() as snapshot:
             for table in Table:
                 self._read_table(snapshot, table)

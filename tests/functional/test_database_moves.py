@@ -287,3 +287,22 @@ def test_cluster_backups_restore_into_either_mode(postgres, user, tmp_path):
     with running(last):
         run(last, "one", "restore", str(tmp_path / "database"))
         check(last, "first", "second")
+
+
+@pytest.mark.slow
+def test_verify_finds_a_missing_blob_and_a_missing_row(postgres, user, tmp_path):
+    cluster = DatabaseCluster(tmp_path, postgres.settings(user))
+    server = cluster.servers["one"]
+    with running(cluster) as s3:
+        write(s3, "first")
+        for size in SIZES[1:]:
+            cluster.await_stored("one", "first", str(size))
+    assert "objects 3" in run(cluster, "one", "verify")
+    min(blob_files_of(server, SIZES[-1]), key=os.path.getsize).unlink()
+    postgres.execute("DELETE FROM rucket_rows WHERE get_byte(k, 0) = 5", user)  # Table.OBJECTS
+
+    done = run_rucket("verify", "-c", str(server.config_path))
+
+    assert done.returncode == 1
+    assert "the blob is missing" in done.stdout
+    assert "restore the database" in done.stdout

@@ -36,6 +36,7 @@ _DATA_ENTRIES = (
     *("LOCK", "reserve", "devices.json", "quarantine", "run", "state"),
     *("wal", "wal-repaired", "wal-replaced", "damaged-*", "forgotten-*"),
     *("consensus", "consensus.json", "consensus-damaged-*", "consensus-left-*"),
+    *("database.json", "moving-out", "embedded-????????", "rolled-back-????????"),
     *("keys/sealing.key", "keys/encryption.json", "seed/checkpoint", "seed/*.new"),
     *(f"index/{name}.db*" for name in ("index", "rebuilding", "rebuilt", "replaced")),
     *("checkpoints/*.ckpt", "checkpoints/*.new", "checkpoints/*.damaged"),

@@ -28,6 +28,10 @@ MESSAGE_SIZE_BYTES_MAX: Final = BATCH_SIZE_BYTES_MAX + 4096
 _TAIL_BYTES_MAX: Final = 4096
 """A remainder of up to this size is sent with the preceding frame, which saves a system call."""
 
+_FIRST_BUFFER_BYTES: Final = PAYLOAD_SIZE_BYTES_MAX + _TAIL_BYTES_MAX
+_BUFFER_GROWTH: Final = 4
+"""A buffer grows as data arrives, so a frame header alone cannot claim much memory."""
+
 
 @enum.unique
 class Lane(enum.IntEnum):
@@ -119,6 +123,7 @@ class FrameReader:
         self._header = bytearray()
         self._messages: dict[int, bytearray] = {}
         self._filled_bytes = [0] * _LANE_COUNT
+        self._message_bytes = [0] * _LANE_COUNT
         self._lane = 0
         self._payload_remaining_bytes = 0
 
@@ -145,7 +150,7 @@ class FrameReader:
             memoryview(message)[start:end] = part
             data = data[size_bytes:]
             self._payload_remaining_bytes -= size_bytes
-            if end == len(message):
+            if end == self._message_bytes[lane]:
                 complete.append(self._messages.pop(lane))
         return complete
 
@@ -156,16 +161,21 @@ class FrameReader:
                 f"number ({lane})"
             )
         if lane not in self._messages:
-            self._messages[lane], self._filled_bytes[lane] = uninitialized(message_bytes), 0
-        elif message_bytes != len(self._messages[lane]):
+            self._messages[lane] = uninitialized(min(message_bytes, _FIRST_BUFFER_BYTES))
+            self._message_bytes[lane], self._filled_bytes[lane] = message_bytes, 0
+        elif message_bytes != self._message_bytes[lane]:
             raise MalformedMessageError(
                 "the frames of a message specify different total sizes "
-                f"({len(self._messages[lane])} and {message_bytes} bytes)"
+                f"({self._message_bytes[lane]} and {message_bytes} bytes)"
             )
-        remaining_bytes = message_bytes - self._filled_bytes[lane]
+        buffer, filled_bytes = self._messages[lane], self._filled_bytes[lane]
+        remaining_bytes = message_bytes - filled_bytes
         if not 0 < payload_bytes <= min(remaining_bytes, PAYLOAD_SIZE_BYTES_MAX):
             raise MalformedMessageError(
                 f"a frame has an invalid payload size of {payload_bytes} bytes (the rest of the "
                 f"message is {remaining_bytes} bytes long)"
             )
+        if filled_bytes + payload_bytes > len(buffer):
+            self._messages[lane] = uninitialized(min(message_bytes, _BUFFER_GROWTH * len(buffer)))
+            memoryview(self._messages[lane])[:filled_bytes] = memoryview(buffer)[:filled_bytes]
         self._lane, self._payload_remaining_bytes = lane, payload_bytes

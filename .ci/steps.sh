@@ -2,7 +2,8 @@
 set -uo pipefail
 export CI=true # A skipped test fails unless tests/support/allowed_skips.py lists it.
 unset PYTHONDONTWRITEBYTECODE # Otherwise, every process would compile its modules again.
-unset MAKEFLAGS PYTEST_ADDOPTS RUCKET_SIMULATION_SEEDS # The caller's environment must not select tests.
+unset MAKEFLAGS RUCKET_SIMULATION_SEEDS # The caller's environment must not select tests.
+export PYTEST_ADDOPTS=--tb=short # A long traceback can push the error itself out of a truncated log.
 
 passed=0 failed=0 summary=""
 

@@ -384,7 +384,13 @@ def free_port_pair() -> int:
 def _default_config(directory: Path) -> dict[str, Toml]:
     s3_port, metrics_port = free_ports(2)
     return {
-        "server": {"bind": f"{LOOPBACK}:{s3_port}", "workers": 2, "region": "us-east-1"},
+        "server": {
+            "bind": f"{LOOPBACK}:{s3_port}",
+            "workers": 2,
+            "region": "us-east-1",
+            # Most test clients never retry, so they fail if an idle connection closes as they send.
+            "header_timeout_s": 3600.0,
+        },
         "storage": {"data_dir": str(directory / "data")},
         "auth": {
             "access_key": ROOT.access_key,

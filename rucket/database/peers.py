@@ -69,6 +69,7 @@ class Peers:
         self.marks: dict[str, Mark] = {}
         self.cluster_clock = ClusterClock(name, clock)
         self._dialed = {name}
+        self._term_ids: dict[str, bytes] = {}
         self._incoming: dict[Origin, str] = {}
         self._listener: Listener | None = None
 
@@ -80,6 +81,19 @@ class Peers:
         """Returns whether this node and `peers` are a majority of the nodes in service."""
         present = {self._name, *peers} & self.nodes.keys()
         return self._name in present and 2 * len(present) > len(present | self._in_service())
+
+    def unaware_of(self, term_id: bytes) -> list[str]:
+        """Returns the peers that have not reported a mark in a term.
+
+        A node enters a term only if the database has every commit that the node has seen.
+        """
+        return [
+            name
+            for name, node in sorted(self.nodes.items())
+            if name != self._name
+            and (node.has_joined or name in self._configured)
+            and self._term_ids.get(name) != term_id
+        ]
 
     def _in_service(self) -> set[str]:
         return {
@@ -139,6 +153,7 @@ class Peers:
             self.cluster_clock.forget(name)
             await self._tasks.sleep(_RECONNECT_S)
         self._dialed.discard(name)
+        self._term_ids.pop(name, None)
 
     async def _receive_responses(self, name: str, connection: Connection) -> None:
         self._ping(connection)
@@ -153,6 +168,7 @@ class Peers:
                             "the node uses another database. Check database.url on both nodes"
                         )
                     self.connections[name], self.marks[name] = connection, message.mark
+                    self._term_ids[name] = message.mark.term_id
                     self.cluster_clock.record_sample(name, message.wall_ms, message.sent_s)
 
     async def _serve(self, connection: Connection, name: str) -> None:

@@ -1,11 +1,12 @@
 """The metadata store of a node that uses a database. It replaces `Store` and the Raft log.
 
 The store forwards commands to the writer, and acknowledges a command once the local copy of the
-small tables includes it. A read barrier is one query for the changes to those tables.
+small tables includes it and the node has recorded the copy's mark. A read barrier is one query for
+the changes to those tables.
 
 A node that was down cannot tell by itself that the database has lost newer commits. A node
 therefore compares the marks of a majority with the database before it starts to serve, and again
-before it deletes blobs.
+before it deletes blobs. A single node may know of a lost commit, so orphans wait for all nodes.
 """
 
 from __future__ import annotations
@@ -24,8 +25,10 @@ from rucket.database.local_copy import LocalCopy
 from rucket.database.messages import Proposal, encode_message
 from rucket.database.peers import Peers
 from rucket.database.proposals import PendingProposals
+from rucket.database.recorder import MarkRecorder
 from rucket.database.writer import Origin
 from rucket.model.errors import (
+    CommitUnknownError,
     MajorityLostError,
     OperatingError,
     StorageFullError,
@@ -33,7 +36,12 @@ from rucket.model.errors import (
 )
 from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
 from rucket.ports.database import DatabaseUnavailableError
-from rucket.state.commands import MalformedCommandError, decode_command, encode_command
+from rucket.state.commands import (
+    AbandonBlobs,
+    MalformedCommandError,
+    decode_command,
+    encode_command,
+)
 from rucket.state.space_use import consumes_space
 from rucket.store.store import CommandRefusedError, notify_when_done
 
@@ -45,12 +53,12 @@ if TYPE_CHECKING:
     from rucket.model.records import ClusterNode, Record
     from rucket.ports.database import Mark
     from rucket.ports.tasks import Promise
+    from rucket.state.outcomes import Outcome
     from rucket.store.store import CommitCallback
 
     DoneCallback = Callable[[OperatingError | None], None]
 
 POLL_INTERVAL_S: Final = 0.2
-SAVE_INTERVAL_S: Final = 1.0
 WRITERLESS_S_MAX: Final = 6.0
 """How long commands wait for a writer before they fail."""
 
@@ -88,7 +96,7 @@ class DatabaseStore:
         self._barriers: list[DoneCallback] = []
         self._refresh_due: Promise[None] = ports.tasks.promise()
         self._send_due: Promise[None] = ports.tasks.promise()
-        self._saved, self._save_lock = bound, ports.threads.lock()
+        self._recorder = MarkRecorder(bound, self._copy, ports)
         self._failure: OperatingError | None = None
         self._has_majority = self._is_confirmed = False
         self._logged_problem = ""
@@ -108,7 +116,8 @@ class DatabaseStore:
             self._follow(),
             self._send_proposals(),
             self._tick(),
-            self._save_periodically(),
+            self._recorder.run(),
+            self._recorder.tick(),
             self._leadership.run(self.read_barrier),
             self._leadership.keep_lease(),
         ]
@@ -116,7 +125,7 @@ class DatabaseStore:
     async def stop(self) -> None:
         """Prepares for a shutdown."""
         self._peers.close()
-        await self._tasks.run_blocking(self._save_mark)
+        await self._recorder.record()
         await self._leadership.resign()
 
     # --- Commands
@@ -135,6 +144,9 @@ class DatabaseStore:
         except (MalformedCommandError, UnknownFormatError) as error:
             done(CommandRefusedError(f"the submitted payload is not a valid command: {error}"))
             return
+        if isinstance(command, AbandonBlobs):
+            done = partial(self._confirm_orphans, done)
+        done = partial(self._recorder.acknowledge, done)
         if self._proposals.join(command.commit_id, done):
             return
         reserve = self._ports.reserve
@@ -147,6 +159,16 @@ class DatabaseStore:
             proposal = Proposal(command.commit_id, payload, position)
             self._proposals.add(proposal, self._clock.monotonic_s(), done)
             self._send_due.set_result(None)
+
+    def _confirm_orphans(self, done: CommitCallback, result: Outcome | OperatingError) -> None:
+        """Withholds the outcome that permits the deletion of orphans until all nodes agree."""
+        if unaware := self._peers.unaware_of(self._copy.mark.term_id):
+            result = CommitUnknownError(
+                "orphan blobs are kept, because these nodes have not confirmed that the metadata "
+                f"database is current: {', '.join(unaware)}. Start the nodes, or remove them from "
+                "the cluster"
+            )
+        done(result)
 
     async def _send_proposals(self) -> NoReturn:
         while True:
@@ -258,7 +280,7 @@ class DatabaseStore:
         await self.read_barrier()
         if not self._has_majority:
             raise MajorityLostError(_NO_MAJORITY)
-        await self._tasks.run_blocking(self._save_mark)
+        await self._recorder.record()
 
     def request_sync(self, done: DoneCallback) -> None:
         """See `CommitSink.request_sync`."""
@@ -270,19 +292,7 @@ class DatabaseStore:
 
     def newest_mark(self) -> Mark:
         """See `PeerHandler.newest_mark`."""
-        return max(self._saved, self._copy.mark)
-
-    def _save_mark(self) -> None:
-        # A full disk must not stop deletions. The local copy has the mark too.
-        with self._save_lock, suppress(StorageFullError):
-            if (mark := self.newest_mark()) != self._saved:
-                self._ports.save_mark(mark)
-                self._saved = mark
-
-    async def _save_periodically(self) -> NoReturn:
-        while True:
-            await self._tasks.sleep(SAVE_INTERVAL_S)
-            await self._tasks.run_blocking(self._save_mark)
+        return self._recorder.newest_mark()
 
     # --- Status
     def set_nodes(self, nodes: Iterable[ClusterNode]) -> None:

@@ -25,6 +25,7 @@ from tests.simulation.cluster.node import Node
 from tests.simulation.consensus.cluster import MemberNetwork
 from tests.simulation.database.server import Connection
 from tests.simulation.world import LOG_DIRECTORY, NODE_ENDPOINT
+from tests.simulator.index import SimulatedIndexFile
 from tests.simulator.process import SimulatedRandom, SimulatedTasks
 from tests.simulator.threads import SimulatedThreads
 
@@ -109,6 +110,16 @@ class DatabaseNode(Node):
         await CommitServer(store, self.network.attach(process), store.view).listen(NODE_ENDPOINT)
         self._node_is_ready()
         await process.failure
+
+    async def forget_history(self):
+        """Removes the binding and the local index of a halted node."""
+        process = self.machine.start("operator")
+        directory = self.directory(process)
+        await self.cluster.client_tasks.run_blocking(
+            directory.disk.remove, directory.database_binding
+        )
+        SimulatedIndexFile(self.scheduler).copy_onto(self.machine.index_file)
+        self.machine.index_file.sync()
 
     def _connect(self, process):
         return Connection(self.cluster.server, self.name, process)

@@ -87,7 +87,6 @@ async def rollback(cluster):
 async def other_history(cluster):
     """The restored database has passed the old position and term when the nodes start again."""
     backup = await _write_after_backup(cluster)
-    await cluster.sleep(1.5)
     for node in cluster.nodes.values():
         node.halt()
         node.cut_power()
@@ -95,6 +94,19 @@ async def other_history(cluster):
         backup.begin_term(backup.head.mark, cluster.random.randbytes(16), "")
         entry = LogEntry(backup.head.mark.position + 1, 0, b"")
         backup.append(backup.head.mark, encode_batch([entry], {}), {})
+    with _restored(cluster, backup):
+        for node in cluster.nodes.values():
+            node.resume()
+        await _until_all_have_stopped(cluster)
+
+
+async def last_commit(cluster):
+    """All nodes lose power right after an acknowledgment, and the database loses that commit."""
+    backup = cluster.server.data.backup()
+    assert await cluster.new_loader().write(KEYS[0])
+    for node in cluster.nodes.values():
+        node.halt()
+        node.cut_power()
     with _restored(cluster, backup):
         for node in cluster.nodes.values():
             node.resume()
@@ -120,7 +132,37 @@ async def unaware_node(cluster):
     cluster.avoided.clear()
 
 
-_STEPS = (frozen_writer, uncertain_commits, isolated_writer, rollback, other_history, unaware_node)
+async def absent_witness(cluster):
+    """Only the writer has seen the lost commits, and a majority runs without that node."""
+    witness = cluster.leader
+    others = cluster.nodes.keys() - {witness.name}
+    cluster.server.cut_off |= others
+    cluster.avoided |= others
+    backup = await _write_after_backup(cluster)
+    for node in cluster.nodes.values():
+        node.halt()
+    with _restored(cluster, backup):
+        cluster.server.cut_off.clear()
+        for name in sorted(others):
+            cluster.nodes[name].resume()
+        await cluster.sleep(5 * ORPHAN_INTERVAL_S)
+        witness.resume()
+        await _until_all_have_stopped(cluster)
+        for name in sorted(others):
+            await cluster.nodes[name].forget_history()
+    cluster.avoided.clear()
+
+
+_STEPS = (
+    frozen_writer,
+    uncertain_commits,
+    isolated_writer,
+    rollback,
+    other_history,
+    last_commit,
+    unaware_node,
+    absent_witness,
+)
 SCENARIOS = {
     **{it.__name__.replace("_", "-"): scenarios.Scenario(Plan(3), it) for it in _STEPS},
     **{it: scenarios.SCENARIOS[it] for it in ("growth", "power-cut", "rolling-restart")},

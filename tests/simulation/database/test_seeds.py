@@ -16,7 +16,7 @@ def test_a_cluster_loses_nothing_and_heals(seed):
     run_seed(seed)
 
 
-@pytest.mark.parametrize("scenario", slow_except(SCENARIOS, "frozen-writer", "other-history"))
+@pytest.mark.parametrize("scenario", slow_except(SCENARIOS, "frozen-writer", "last-commit"))
 def test_a_cluster_passes_a_directed_scenario(scenario):
     run_seed(0, scenario)
 
@@ -41,5 +41,13 @@ def test_a_commit_without_the_fence_is_found(monkeypatch):
 @pytest.mark.slow
 def test_a_node_that_deletes_without_a_majority_is_found(monkeypatch):
     monkeypatch.setattr(Peers, "is_majority", lambda *_: True)
+    monkeypatch.setattr(Peers, "unaware_of", lambda *_: [])
 
     assert isinstance(_finding("unaware-node"), RedundancyLoweredError)
+
+
+@pytest.mark.slow
+def test_a_majority_that_deletes_orphans_without_the_other_nodes_is_found(monkeypatch):
+    monkeypatch.setattr(Peers, "unaware_of", lambda *_: [])
+
+    assert isinstance(_finding("absent-witness"), RedundancyLoweredError)

@@ -91,5 +91,6 @@ def require_owner(head: Head, owner: bytes) -> None:
     if head.owner != owner:
         raise ConfigurationError(
             "the tables at database.url belong to another cluster, which has a different "
-            "cluster.secret. Give each cluster its own database or schema"
+            "cluster.secret. Give each cluster its own database or schema. If that cluster has "
+            "been deleted, drop its tables"
         )

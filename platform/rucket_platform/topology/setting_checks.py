@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import posixpath
-import re
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
@@ -28,8 +27,6 @@ REGION_WIDE_SETTINGS = {
 A node may not override the encryption keys either.
 """
 
-_URL_WITH_PASSWORD = re.compile(r"^\w+://[^/?@:]*:[^?]*@|password=")
-
 
 def settings_in(region: Region, path: str) -> Iterator[tuple[str, str, str, SettingValue]]:
     """Yield the path, section, key and value for every region-level and node-level setting."""
@@ -49,10 +46,6 @@ def check_settings(region: Region, path: str) -> None:
                 field_path,
                 "this setting is controlled by the stack's top-level `tls` field. Configure TLS "
                 "there.",
-            )
-        if (section, key) == ("database", "url") and _URL_WITH_PASSWORD.search(str(value)):
-            raise TopologyError(
-                field_path, "the URL must not contain a password. Set password_file instead."
             )
         if key.endswith("_file") or (section, key) == ("backup", "target"):
             check_path(str(value), field_path)

@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
+from rucket_platform.topology.database_checks import check_databases
 from rucket_platform.topology.directory_checks import check_directories
 from rucket_platform.topology.host_checks import check_hosts
 from rucket_platform.topology.iam_checks import check_iam
@@ -56,6 +57,7 @@ def validate(topology: Topology) -> None:
     check_monitoring(topology)
     check_ports(topology)
     check_directories(topology)
+    check_databases(topology)
     if topology.has_pods:
         check_kubernetes(topology)
     elif topology.image is not None:

@@ -50,7 +50,8 @@ class Peers:
 
     Attributes:
         nodes: The nodes of the cluster, including this node unless it was removed.
-        connections, marks: The connection and the last mark of each reachable peer.
+        connections: The connection to each reachable peer.
+        marks: The last mark of each peer, which remains evidence while that peer is down.
     """
 
     def __init__(
@@ -94,6 +95,12 @@ class Peers:
             and (node.has_joined or name in self._configured)
             and self._term_ids.get(name) != term_id
         ]
+
+    def request_confirmations(self) -> None:
+        """Counts every peer as unaware of the current term until that peer responds again."""
+        self._term_ids.clear()
+        for connection in list(self.connections.values()):
+            self._ping(connection)
 
     def _in_service(self) -> set[str]:
         return {
@@ -149,10 +156,10 @@ class Peers:
                     logged = reason
                     _logger.warning("no metadata connection to node %s: %s", name, reason)
             self.connections.pop(name, None)
-            self.marks.pop(name, None)
             self.cluster_clock.forget(name)
             await self._tasks.sleep(_RECONNECT_S)
         self._dialed.discard(name)
+        self.marks.pop(name, None)
         self._term_ids.pop(name, None)
 
     async def _receive_responses(self, name: str, connection: Connection) -> None:

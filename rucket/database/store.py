@@ -6,7 +6,8 @@ the changes to those tables.
 
 A node that was down cannot tell by itself that the database has lost newer commits. A node
 therefore compares the marks of a majority with the database before it starts to serve, and again
-before it deletes blobs. A single node may know of a lost commit, so orphans wait for all nodes.
+before it deletes blobs. A single node may know of a lost commit, so orphans and lifecycle
+expirations wait for all nodes.
 """
 
 from __future__ import annotations
@@ -38,6 +39,8 @@ from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.state.commands import (
     AbandonBlobs,
+    AbortMultipartUpload,
+    DeleteObject,
     MalformedCommandError,
     decode_command,
     encode_command,
@@ -150,7 +153,7 @@ class DatabaseStore:
         if self._proposals.join(command.commit_id, done):
             return
         reserve = self._ports.reserve
-        if problem := self._problem():
+        if problem := self._problem() or (_is_expiration(command) and self._missing_witnesses()):
             done(self._refusal(problem))
         elif reserve is not None and not reserve.has_free_space and consumes_space(command):
             done(StorageFullError("the disk is almost full. Free up or add disk space"))
@@ -162,13 +165,17 @@ class DatabaseStore:
 
     def _confirm_orphans(self, done: CommitCallback, result: Outcome | OperatingError) -> None:
         """Withholds the outcome that permits the deletion of orphans until all nodes agree."""
-        if unaware := self._peers.unaware_of(self._copy.mark.term_id):
-            result = CommitUnknownError(
-                "orphan blobs are kept, because these nodes have not confirmed that the metadata "
-                f"database is current: {', '.join(unaware)}. Start the nodes, or remove them from "
-                "the cluster"
-            )
-        done(result)
+        problem = self._missing_witnesses()
+        done(CommitUnknownError(problem) if problem else result)
+
+    def _missing_witnesses(self) -> str:
+        """Returns the reason why a lost commit could still be unnoticed, or an empty string."""
+        unaware = ", ".join(self._peers.unaware_of(self._copy.mark.term_id))
+        return unaware and (
+            "orphan blobs and expired objects are kept, because these nodes have not confirmed "
+            f"that the metadata database is current: {unaware}. Start the nodes, or remove them "
+            "from the cluster"
+        )
 
     async def _send_proposals(self) -> NoReturn:
         while True:
@@ -232,7 +239,7 @@ class DatabaseStore:
 
     async def _refresh(self) -> None:
         peers, requested_s = self._peers, self._clock.monotonic_s()
-        marks, term = dict(peers.marks), self._copy.mark.term
+        marks, reachable, term = dict(peers.marks), list(peers.connections), self._copy.mark.term
         try:
             head = await self._follower.refresh(marks)
         except (DatabaseUnavailableError, StorageFullError) as error:
@@ -240,12 +247,14 @@ class DatabaseStore:
             return
         now_s = self._clock.monotonic_s()
         self._lease.observe(head, requested_s, now_s)
-        self._has_majority = peers.is_majority(marks)
+        self._has_majority = peers.is_majority(reachable)
         self._is_confirmed = self._has_majority or (
             self._is_confirmed and self._name in peers.nodes
         )
         if self._failure or self._has_route():
             self._routed_s = now_s
+        if self._failure:  # A whole term may have begun and been lost during the outage.
+            peers.request_confirmations()
         self._failure = None
         self._proposals.settle(self._copy.mark)
         self._leadership.update(
@@ -356,6 +365,13 @@ class DatabaseStore:
         )
         problem = self._problem() or ("" if self._has_majority else _NO_MAJORITY)
         return ClusterView(self._name, leader, self._copy.mark.term, is_ready, members, problem)
+
+
+def _is_expiration(command: Record) -> bool:
+    """Returns whether a command deletes data because of a rule, which a lost commit may cancel."""
+    if isinstance(command, DeleteObject):
+        return command.expiration is not None
+    return isinstance(command, AbortMultipartUpload) and command.rules is not None
 
 
 def _resolve(promise: Promise[Any], result: object) -> None:

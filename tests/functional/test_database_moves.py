@@ -1,6 +1,7 @@
 """`rucket database` and cluster backups, with real servers and PostgreSQL."""
 
 import itertools
+import json
 import os
 import random
 import shutil
@@ -8,6 +9,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 
 import pytest
+from botocore.exceptions import ClientError
 
 from rucket.cli.database import offline_tasks
 from rucket.config.sources import load_settings
@@ -29,6 +31,7 @@ from tests.support.cluster import NAMES, Cluster, blob_files_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.postgres import DatabaseCluster, Postgres
+from tests.support.server import ROOT, start_together
 from tests.support.toml_text import to_toml
 
 SIZES = (10, 20_000, 300_000)
@@ -271,6 +274,53 @@ def test_the_runbook_recovers_from_a_rollback_and_keeps_all_blobs(postgres, user
     for server in servers:
         with closing(SqliteIndex(str(server.data_dir / "index/index.db"), OsDisk())) as index:
             assert {"orphans", "garbage"} <= index.read(read_job_controls).paused
+
+
+def job_command(server, *words):
+    keys = {"RUCKET_ACCESS_KEY": ROOT.access_key, "RUCKET_SECRET_KEY": ROOT.secret_key}
+    done = run_rucket("admin", "job", *words, "-e", server.endpoint, environment=keys)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.slow
+def test_a_rule_whose_removal_was_lost_expires_nothing_without_the_witness(
+    postgres, user, tmp_path
+):
+    cluster = DatabaseCluster(tmp_path, postgres.settings(user))
+    witness, *others = cluster.servers.values()
+    rules = {"Rules": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}]}
+
+    def has_lifecycle_run():
+        nodes = json.loads(job_command(others[0], "list", "-f", "json"))["nodes"]
+        jobs = (job for each in nodes.values() for job in each or () if job["name"] == "lifecycle")
+        return any(job["done_count"] or "is current: one" in job["last_error"] for job in jobs)
+
+    with running(cluster) as s3:
+        write(s3, "kept")
+        s3.put_bucket_lifecycle_configuration(Bucket="kept", LifecycleConfiguration=rules)
+        for server in others:
+            server.stop()
+        roll_back = back_up_tables(postgres, user)
+        wait_until(lambda: s3.delete_bucket_lifecycle(Bucket="kept"), retry_on=(ClientError,))
+    roll_back()
+    for server in cluster.servers.values():
+        server.config["storage"]["lifecycle"] = {"day_s": 0.1, "interval_s": 0.5}
+
+    with ExitStack() as stack:
+        start_together(others, stack)
+        wait_until(has_lifecycle_run, retry_on=(AssertionError,))
+        assert cluster.client("two").list_objects_v2(Bucket="kept")["KeyCount"] == len(SIZES)
+        write(cluster.client("two"), "meanwhile")
+        witness.spawn()
+        wait_until(lambda: all(it.returncode for it in (witness, *others)), "all nodes stop")
+
+    for name in reversed(NAMES):
+        assert "accepts" in run(cluster, name, "database", "recover", "--yes")
+    with running(cluster) as s3:
+        check(cluster, "kept", "meanwhile")
+        job_command(witness, "resume", "lifecycle")
+        wait_until(lambda: not s3.list_objects_v2(Bucket="kept")["KeyCount"], "the objects expire")
 
 
 @pytest.mark.slow

@@ -3,7 +3,10 @@
 from contextlib import contextmanager
 
 from rucket.database.batches import encode_batch
+from rucket.database.peers import PING_INTERVAL_S, SILENCE_S_MAX
 from rucket.database.preparation import Preparer
+from rucket.database.store import DatabaseStore
+from rucket.database.writer import Writer
 from rucket.ports.log import LogEntry
 from tests.simulation.cluster import scenarios
 from tests.simulation.cluster.faults import block
@@ -153,6 +156,53 @@ async def absent_witness(cluster):
     cluster.avoided.clear()
 
 
+async def reported_commits(cluster):
+    """The only witness of the lost commits has reported its mark before it went down."""
+    witness = cluster.leader
+    others = [node for node in cluster.nodes.values() if node is not witness]
+    cluster.server.cut_off |= {node.name for node in others}
+    cluster.avoided |= cluster.server.cut_off
+    backup = await _write_after_backup(cluster)
+    await cluster.sleep(2 * PING_INTERVAL_S)
+    witness.halt()
+    await cluster.sleep(2 * SILENCE_S_MAX)
+    with _restored(cluster, backup):
+        cluster.server.cut_off.clear()
+        await cluster.until(lambda: all(it.has_detected_rollback for it in others), "detection")
+    cluster.avoided.clear()
+
+
+async def unseen_term(cluster):
+    """A whole term is lost, and the writer of the term before it continues without the witness."""
+    witness = next(node for node in cluster.nodes.values() if node is not cluster.leader)
+    others = cluster.nodes.keys() - {witness.name}
+    await cluster.sleep(2 * PING_INTERVAL_S)
+    mark, accept = cluster.server.data.head.mark, Writer.accept
+
+    def accept_in_later_terms(self, *arguments):
+        if self.term_id != mark.term_id:  # A failed commit would end the first term.
+            accept(self, *arguments)
+
+    # The witness sends blobs, but the other nodes receive no newer mark.
+    with (
+        replaced(DatabaseStore, "newest_mark", lambda _: mark),
+        replaced(Writer, "accept", accept_in_later_terms),
+    ):
+        await cluster.sleep(PING_INTERVAL_S)
+        cluster.server.cut_off |= others
+        cluster.avoided |= others
+        backup = await _write_after_backup(cluster)
+        witness.halt()
+    with _restored(cluster, backup):
+        cluster.server.cut_off.clear()
+        await cluster.sleep(5 * ORPHAN_INTERVAL_S)
+        witness.resume()
+        await _until_all_have_stopped(cluster)
+        for name in sorted(others):
+            await cluster.nodes[name].forget_history()
+    cluster.avoided.clear()
+
+
 _STEPS = (
     frozen_writer,
     uncertain_commits,
@@ -162,6 +212,8 @@ _STEPS = (
     last_commit,
     unaware_node,
     absent_witness,
+    reported_commits,
+    unseen_term,
 )
 SCENARIOS = {
     **{it.__name__.replace("_", "-"): scenarios.Scenario(Plan(3), it) for it in _STEPS},

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from typing_extensions import override
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.cluster.erasure import Coder
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
-    from rucket.ports.blobs import BlobWriter
+    from rucket.ports.blobs import BlobReader, BlobWriter
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore
     from rucket.ports.threads import Lock
@@ -203,7 +203,27 @@ class BlobFetcher:
             for source in (self._members.peers_named(sorted(owners)) if owners else ())
         ]
         attempts.append(_rebuild_fragment(sources, census, coder, number, self.read_ahead))
+        attempts.append(self._rebuild_with_damaged(census, coder, number))
         return (yield from self._store(census, attempts, may_store))
+
+    def _rebuild_with_damaged(self, census: Census, coder: Coder, number: int) -> _Chunks:
+        """Rebuilds a fragment with the help of the files that the census does not count.
+
+        A fragment whose first block is damaged provides no redundancy. However, each piece has its
+        own header, so the fragment can still supply a stripe that is damaged on another node.
+        """
+        blob_id, counted = census.blob_id, census.fragment_numbers
+        damaged, local = [], None
+        for peer in self._members.peers:
+            if peer.name not in counted and peer.name not in census.unreachable:
+                with suppress(DeviceError):
+                    if not peer.is_unreachable and peer.sizes([blob_id]) == [census.size_bytes]:
+                        damaged.append(peer)
+        sources = self._sources(census) + damaged
+        with suppress(*_SOURCE_ERRORS):
+            local = self._local.open(blob_id)
+        if damaged or local is not None:
+            yield from _rebuild_fragment(sources, census, coder, number, self.read_ahead, local)
 
     def _sources(self, census: Census) -> list[BlobPeer]:
         """Returns the peers that hold part of a blob, in an order that spreads the load."""
@@ -307,10 +327,15 @@ def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) 
 
 
 def _rebuild_fragment(
-    sources: Sequence[BlobPeer], census: Census, coder: Coder, number: int, read_ahead: ReadAhead
+    sources: Sequence[BlobPeer],
+    census: Census,
+    coder: Coder,
+    number: int,
+    read_ahead: ReadAhead,
+    local: BlobReader | None = None,
 ) -> _Chunks:
     reader = FragmentReader(
-        census.blob_id, coder, None, census.size_bytes, sources, read_ahead, is_sequential=True
+        census.blob_id, coder, local, census.size_bytes, sources, read_ahead, is_sequential=True
     )
     with closing(reader):
         cost_bytes = 0

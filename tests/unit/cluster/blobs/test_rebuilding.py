@@ -13,12 +13,15 @@ from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.repair_estimate import RATE_WINDOW_S, RecentRate
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
+from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.model import work_queue
 from rucket.model.errors import StorageFullError
+from rucket.runtime.system import SystemRandom
 from rucket.store.blobs import passes
+from rucket.store.blobs.blob_ids import new_coded_blob_id
 from tests.unit.cluster.keeping import Keeping
-from tests.unit.cluster.loopback_cluster import read, running_cluster, write
+from tests.unit.cluster.loopback_cluster import read, running_cluster
 
 LARGE_BYTES = 5 * 1024 * 1024 + 17
 
@@ -33,11 +36,23 @@ def node(tmp_path, monkeypatch):
         yield Keeping(cluster, tmp_path)
 
 
+def store_fragments(node, data):
+    """Stores all fragments directly, because a quorum write may skip a slow node."""
+    blob_id, coder = new_coded_blob_id(0, 4, 2, SystemRandom()), coder_for(Profile(4, 2))
+    step = coder.stripe_size_bytes
+    stripes = [coder.encode(data[start : start + step]) for start in range(0, len(data), step)]
+    holders = node.members.map.fragment_holders(blob_id, 6)
+    for server in node.cluster.nodes:
+        fragment = b"".join(pieces[holders.index(server.name)] for pieces in stripes)
+        server.own.store_replicas([(blob_id, fragment)])
+    return blob_id
+
+
 def lose_fragments(node, count, size_bytes=4000):
     """Stores objects, and returns the fragments that the node then loses, in ID order."""
     lost = {}
     for number in range(count):
-        blob_id = write(node.cluster.blobs[0], random.Random(number).randbytes(size_bytes))
+        blob_id = store_fragments(node, random.Random(number).randbytes(size_bytes))
         node.put(blob_id.hex(), blob_id, size_bytes)
         lost[blob_id] = read(node.own, blob_id)
         node.own.delete(blob_id)
@@ -46,6 +61,13 @@ def lose_fragments(node, count, size_bytes=4000):
 
 def stored(node):
     return {blob_id: read(node.own, blob_id) for blob_id, _ in node.own.list_ids(None, 1000)}
+
+
+def damage(server, blob_id, offset):
+    path = next(server.directory.rglob(blob_id.hex()))
+    content = bytearray(path.read_bytes())
+    content[offset] ^= 1
+    path.write_bytes(content)
 
 
 def step_until_repaired(node, count):
@@ -73,13 +95,34 @@ def test_streamed_sources_that_are_damaged_in_different_stripes_suffice(node):
     for peer in peers:
         peer.links.fragments = OpenFragments(peer.own, peer.links.tasks)
     for peer, offset in zip(peers, (600_000, len(lost[damaged_id]) - 1), strict=False):
-        path = next(peer.directory.rglob(damaged_id.hex()))
-        content = bytearray(path.read_bytes())
-        content[offset] ^= 1
-        path.write_bytes(content)
+        damage(peer, damaged_id, offset)
 
     while node.repairer.step(2) or node.repairer.queue:
         node.repairer.queue.advance()
+
+    assert stored(node) == lost
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+@pytest.mark.parametrize("is_local", [False, True])
+def test_a_fragment_with_a_damaged_first_block_supplies_its_other_stripes(
+    node, is_local, concurrency
+):
+    lost = lose_fragments(node, 1, LARGE_BYTES)
+    (blob_id,), servers = lost, node.cluster.nodes
+    for server in servers:
+        server.links.fragments = OpenFragments(server.own, server.links.tasks)
+    if is_local:
+        node.own.store_replicas(list(lost.items()))
+        servers[0].own.delete(blob_id)
+    damage(node.node if is_local else servers[0], blob_id, 1000)
+    damage(servers[1], blob_id, 600_000)
+
+    for _ in range(1000):  # A failing repair would be retried forever.
+        if not (node.repairer.step(concurrency) or node.repairer.queue):
+            break
+        if concurrency > 1:
+            node.repairer.queue.advance()
 
     assert stored(node) == lost
 

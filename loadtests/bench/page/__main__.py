@@ -38,7 +38,7 @@ from loadtests.bench.throughput import BASELINE_TITLE
 from rucket_platform.command_line import ExitCode, interrupts_deferred, run_command
 
 PAGE, README = Path("docs/reference/performance.md"), Path("README.md")
-PEERS = ("minio", "mc", "garage")
+PEERS = ("minio", "mc", "garage", "rclone")
 IDLE_TRIES = 20
 CLEANUP_TIMEOUT_S = 90.0
 LOG_TAIL_LINES = 15
@@ -51,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     add("--only", choices=names, action="append", help="update only this section. Can be repeated")
     add("--resume", action="store_true", help="skip sections that the page has for this commit")
     add("--quick", action="store_true", help="test the setup, and write the page into --report")
-    parser.add_count("--timeout", 600, "time limit for each section, in seconds")
+    parser.add_count("--timeout", 1800, "time limit for each section, in seconds")
     parser.add_path("--page", "FILE", f"the page to update (default: {PAGE})")
     parser.set_defaults(page=PAGE, report=Path("dist/performance"))
     parser.set_defaults(run=lambda o: _run(parser, o), **{n: shutil.which(n) for n in PEERS})

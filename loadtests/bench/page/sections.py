@@ -30,8 +30,8 @@ class Section:
     def program_arguments(self, programs: Mapping[str, Path]) -> list[str]:
         """Return the flags for the executables that are available."""
         found = {name: programs[name] for name in self.programs if name in programs}
-        if "mc" in self.programs and len(found) < len(self.programs):
-            return []  # MinIO's site replication needs both the server and the client.
+        if {"mc", "rclone"} & set(self.programs) and len(found) < len(self.programs):
+            return []  # These comparisons need both MinIO and the client.
         return [word for name, path in found.items() for word in (f"--{name}", str(path))]
 
     def command(self, programs: Mapping[str, Path], *, is_quick: bool) -> list[str]:
@@ -75,6 +75,21 @@ SECTIONS = (
         "loadtests.bench.growth",
         "--nodes 3 5 7 --cores 0.16 --seconds 2",
         "--nodes 3 4 --cores 0.3 --seconds 1",
+    ),
+    Section("cold-index", "tests.benchmarks.cold_index", "", "--rounds 1 --seconds 1"),
+    Section(
+        "database",
+        "loadtests.bench.database",
+        "",
+        f"{_QUICK_ROUNDS} --nodes 4 --objects 1000",
+        ("postgres",),
+    ),
+    Section(
+        "import",
+        "loadtests.bench.imports",
+        "",
+        "--rounds 1 --small 50 --large 1 --versions 100",
+        ("minio", "rclone"),
     ),
     Section(
         "regions",

@@ -32,6 +32,10 @@ def program(name):
 class Postgres:
     """A server with TLS and passwords, which runs for the duration of a `with` block."""
 
+    def __init__(self, address="127.0.0.1"):
+        """Pass another address only inside a private network namespace."""
+        self.address = address
+
     def __enter__(self):
         self.directory = Path(tempfile.mkdtemp(prefix="postgres-", dir="/tmp"))
         self.data, self.password_file = self.directory / "data", self.directory / "password"
@@ -51,15 +55,17 @@ class Postgres:
 
     def _initialize(self):
         self.password_file.write_text(PASSWORD + "\n")
-        write_certificate(self.directory, "127.0.0.1")
+        write_certificate(self.directory, self.address)
         (self.directory / "key.pem").chmod(0o600)
         for path in (self.directory, *self.directory.iterdir()) if ACCOUNT else ():
             shutil.chown(path, **ACCOUNT)
         options = "--no-sync --no-locale -E UTF8 -U postgres -A scram-sha-256 --pwfile password"
         assert self._spawn("initdb", *options.split()).wait() == 0, self._log()
+        with (self.data / "pg_hba.conf").open("a") as file:
+            file.write("hostssl all all all scram-sha-256\n")
         with (self.data / "postgresql.conf").open("a") as file:
             file.write(
-                f"listen_addresses = '127.0.0.1'\nport = {self.port}\n"
+                f"listen_addresses = '{self.address}'\nport = {self.port}\n"
                 "ssl = on\nssl_cert_file = '../cert.pem'\nssl_key_file = '../key.pem'\n"
                 "max_connections = 200\nunix_socket_directories = ''\n"
             )
@@ -105,7 +111,7 @@ class Postgres:
 
     def url(self, user="postgres"):
         tls = f"sslmode=verify-full&sslrootcert={self.directory}/cert.pem"
-        return f"postgresql://{user}@127.0.0.1:{self.port}/postgres?{tls}"
+        return f"postgresql://{user}@{self.address}:{self.port}/postgres?{tls}"
 
     def execute(self, statement, user="postgres"):
         with psycopg.connect(self.url(user), password=PASSWORD, autocommit=True) as connection:

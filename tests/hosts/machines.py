@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from rucket_platform.wait import wait_until
+from tests.support.paths import REPOSITORY
 
 PROGRAMS = ("systemd-nspawn", "sshd", "ip", "ssh-keygen", "ssh")
 DISK = "/mnt/disk"
@@ -110,6 +111,7 @@ class Machines:
             *("--link-journal=no", "--resolv-conf=off", "--console=pipe"),
             f"--bind={images}:/var/lib/containers",
             f"--bind={root.with_name('disk')}:{DISK}",
+            f"--bind-ro={REPOSITORY}",  # The overlay omits a checkout in /tmp or on another disk.
         ]
         # Each has a branch of cgroups for itself: services of one name would be mixed up.
         groups = " ".join(str(group / name) for group in _cgroup_roots())

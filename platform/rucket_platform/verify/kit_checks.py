@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 _RUCKETCTL = (sys.executable, "-P", "-m", "rucket_platform.ctl")
 _LOAD = (
     *("--mix", "get=5,put=2,head=1,list=1,create=1,delete=1", "--size", "64KiB"),
-    *("--objects", "48", "--concurrency", "8", "--rate", "40", "--workers", "1"),
+    *("--objects", "48", "--rate", "40", "--workers", "1"),
     *("--timeout-s", "10"),
 )
 _FIGURES = {

@@ -40,6 +40,7 @@ FLAT_RATIO_MAX = 1.25
 """A cost counts as flat if it grows by at most this factor."""
 
 _OBJECTS_PER_UPLOAD = 10_000
+_FILL_CONNECTIONS = 256
 _FLUSH_WAIT_S = 6.0  # A node flushes its index every five seconds.
 _BYTES_PER_OBJECT = 2000
 _LARGE_BYTES_PER_ROUND = 3072 * MIB
@@ -54,7 +55,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the benchmark and return the exit code."""
     parser = Benchmark("loadtests.bench.database", __doc__, ["postgres"])
     ROUNDS.add_arguments(parser)
-    parser.add_argument("--only", choices=list(_PARTS), help="run only this part")
+    parser.add_argument("--only", choices=list(_PARTS), nargs="+", help="run only these parts")
     parser.add_argument("--workloads", type=parse_pattern, metavar="REGEX", help="such as 'KiB'")
     parser.add_argument(
         "--nodes",
@@ -69,7 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _measure(options: argparse.Namespace, folder: Path) -> Result:
     options.postgres = options.postgres or find_postgres()
-    parts = [run(options, folder) for name, run in _PARTS.items() if options.only in (None, name)]
+    parts = [_PARTS[name](options, folder) for name in options.only or _PARTS]
     return combine("Metadata in PostgreSQL", parts)
 
 
@@ -107,7 +108,9 @@ def _measure_size(options: argparse.Namespace, folder: Path) -> Result:
             log(f"filling the bucket to {count:,} objects")
             for first in range(stored_count, count, _OBJECTS_PER_UPLOAD):
                 numbers = range(first, min(first + _OBJECTS_PER_UPLOAD, count))
-                cluster.store.send_all(cluster.store.put_requests("size", numbers, 64))
+                requests = cluster.store.put_requests("size", numbers, 64)
+                elapsed_s = cluster.store.send_all(requests, _FILL_CONNECTIONS)
+                log(f"{numbers.stop:,} objects, {len(numbers) / elapsed_s:,.0f} per second")
             stored_count = count
             time.sleep(_FLUSH_WAIT_S)
             sizes[count] = (

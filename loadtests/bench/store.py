@@ -195,9 +195,11 @@ class Store:
         """
         self.send_all(self.put_requests(prefix, range(count), size))
 
-    def send_all(self, requests: Sequence[Request]) -> float:
-        """Send each request once, over 16 connections, and return the elapsed seconds."""
-        scripts = [send_once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
+    def send_all(
+        self, requests: Sequence[Request], connection_count: int = CONNECTION_COUNT
+    ) -> float:
+        """Send each request once, and return the elapsed seconds."""
+        scripts = [send_once(requests[n::connection_count]) for n in range(connection_count)]
         measured = run_scripts(self.endpoint, scripts, SEED_SECONDS_MAX)
         if measured.unit_count != len(requests):
             raise LoadError(

@@ -80,9 +80,12 @@ SECTIONS = (
     Section(
         "database",
         "loadtests.bench.database",
-        "",
-        f"{_QUICK_ROUNDS} --nodes 4 --objects 1000",
+        "--only throughput writer",
+        f"{_QUICK_ROUNDS} --nodes 4",
         ("postgres",),
+    ),
+    Section(
+        "database-size", "loadtests.bench.database", "--only size", "--objects 1000", ("postgres",)
     ),
     Section(
         "import",

@@ -25,6 +25,7 @@ _DEVICE_IDENTITY = "device.json"
 _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
 _TEMPORARY = ".rucket-tmp-*"
+_HEX_ID = "[0-9a-f]" * 8
 # These patterns follow the directory layout in docs/internals/on_disk_format.md. An identity file
 # comes last, so that an interrupted deletion can be repeated.
 _DEVICE_ENTRIES = (
@@ -36,7 +37,7 @@ _DATA_ENTRIES = (
     *("LOCK", "reserve", "devices.json", "quarantine", "run", "state"),
     *("wal", "wal-repaired", "wal-replaced", "damaged-*", "forgotten-*"),
     *("consensus", "consensus.json", "consensus-damaged-*", "consensus-left-*"),
-    *("database.json", "moving-out", "embedded-????????", "rolled-back-????????"),
+    *("database.json", "moving-out", f"embedded-{_HEX_ID}", f"rolled-back-{_HEX_ID}"),
     *("keys/sealing.key", "keys/encryption.json", "seed/checkpoint", "seed/*.new"),
     *(f"index/{name}.db*" for name in ("index", "rebuilding", "rebuilt", "replaced")),
     *("checkpoints/*.ckpt", "checkpoints/*.new", "checkpoints/*.damaged"),

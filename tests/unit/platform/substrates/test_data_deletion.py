@@ -8,12 +8,21 @@ from rucket_platform.substrates import data_directories
 from rucket_platform.substrates.node_files import NodeFiles
 from tests.support.paths import REPOSITORY
 
-UNRELATED = {"reports/q1.txt", "notes.txt", "keys/id_rsa", "index/home.html", "files/a", "blobs/a"}
+UNRELATED = {
+    "reports/q1.txt",
+    "notes.txt",
+    "keys/id_rsa",
+    "index/home.html",
+    "files/a",
+    "blobs/a",
+    "embedded-firmware/a",
+    "rolled-back-releases/a",
+}
 
 
 def documented_files():
     manual = (REPOSITORY / "docs/internals/on_disk_format.md").read_text()
-    tables = manual.partition("## How formats grow")[0]
+    tables = manual.partition("## How formats grow")[0].replace("XXXXXXXX", "0123cdef")
     paths = re.findall(r"(?m)^\| `([^`]+)`", tables)
     return {re.sub("/$", "/file", path) for path in paths if path != "blobs/"}
 

@@ -135,6 +135,15 @@ async def unaware_node(cluster):
     cluster.avoided.clear()
 
 
+async def _return_late(cluster, witness, others):
+    """Starts the witness after the other nodes have had time to delete orphans."""
+    await cluster.sleep(5 * ORPHAN_INTERVAL_S)
+    witness.resume()
+    await _until_all_have_stopped(cluster)
+    for name in sorted(others):
+        await cluster.nodes[name].forget_history()
+
+
 async def absent_witness(cluster):
     """Only the writer has seen the lost commits, and a majority runs without that node."""
     witness = cluster.leader
@@ -148,11 +157,7 @@ async def absent_witness(cluster):
         cluster.server.cut_off.clear()
         for name in sorted(others):
             cluster.nodes[name].resume()
-        await cluster.sleep(5 * ORPHAN_INTERVAL_S)
-        witness.resume()
-        await _until_all_have_stopped(cluster)
-        for name in sorted(others):
-            await cluster.nodes[name].forget_history()
+        await _return_late(cluster, witness, others)
     cluster.avoided.clear()
 
 
@@ -195,11 +200,7 @@ async def unseen_term(cluster):
         witness.halt()
     with _restored(cluster, backup):
         cluster.server.cut_off.clear()
-        await cluster.sleep(5 * ORPHAN_INTERVAL_S)
-        witness.resume()
-        await _until_all_have_stopped(cluster)
-        for name in sorted(others):
-            await cluster.nodes[name].forget_history()
+        await _return_late(cluster, witness, others)
     cluster.avoided.clear()
 
 

@@ -16,7 +16,9 @@ def test_a_cluster_loses_nothing_and_heals(seed):
     run_seed(seed)
 
 
-@pytest.mark.parametrize("scenario", slow_except(SCENARIOS, "frozen-writer", "last-commit"))
+@pytest.mark.parametrize(
+    "scenario", slow_except(SCENARIOS, "frozen-writer", "other-history", "last-commit")
+)
 def test_a_cluster_passes_a_directed_scenario(scenario):
     run_seed(0, scenario)
 

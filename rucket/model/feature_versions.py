@@ -50,3 +50,10 @@ SET_ASIDE_VERSION: Final = 6  # The index stores events that a target has not ac
 TAG_TIMES_VERSION: Final = 6  # A tag change that may start replication has a timestamp.
 
 DATABASE_VERSION: Final = 6  # A data directory can be bound to a metadata database.
+
+ADMISSION_VERSION: Final = 7  # A region rejects old state that could revive deleted data.
+CHECKED_REMOVALS_VERSION: Final = 7  # A removal carries the lock state that it saw.
+HOLDS_VERSION: Final = 7  # Regions report their replication progress by key.
+MOVES_VERSION: Final = 7  # A version that was moved between buckets names its source.
+REFETCH_VERSION: Final = 7  # Lost object data is fetched from another region.
+RESTRICTIONS_VERSION: Final = 7  # Restrictions overtake object data between regions.

@@ -13,6 +13,8 @@ Rucket extends ASGI, or defines behavior that ASGI leaves unspecified, as follow
 - ``scope["rucket.tls_version"]`` is the TLS version, such as ``TLSv1.3``, or empty without TLS.
 - ``scope["rucket.cipher_suite"]`` is the TLS cipher suite, or empty without TLS.
 - ``scope["rucket.is_forwarded"]`` is true for a client request that another region forwarded.
+- ``scope["rucket.peer_name"]`` is the name in the certificate of a calling node or region. Only the
+  servers for nodes and regions set it.
 - The client, the scheme and the TLS parameters are those that a trusted proxy has reported, if any.
 
 Source: asgi.readthedocs.io, HTTP 2.4.
@@ -33,6 +35,7 @@ HeaderPairs = list[tuple[bytes, bytes]]
 IS_OVER_CONNECTION_LIMIT: Final = "rucket.is_one_too_many"
 TLS_VERSION: Final = "rucket.tls_version"
 CIPHER_SUITE: Final = "rucket.cipher_suite"
+PEER_NAME: Final = "rucket.peer_name"
 KEEP_HEAD_OPEN: Final = "rucket.keep_head_open"
 """An optional function that keeps the connection alive until the response headers are ready.
 

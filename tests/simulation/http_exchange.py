@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
+from rucket.ports.asgi import PEER_NAME
 from rucket.ports.transport import ConnectionLostError
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ class HttpRequest:
 
     Attributes:
         pause_s_max: how long its client rests, at most, after each piece of the answer.
+        peer_name: the name in the certificate of a calling region.
     """
 
     method: str
@@ -41,6 +43,7 @@ class HttpRequest:
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes = b""
     pause_s_max: float = 0.0
+    peer_name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +136,7 @@ class _Exchange:
             "server": ("127.0.0.1", 9000),
             "extensions": {},
             "state": {},
+            PEER_NAME: request.peer_name,
         }
 
     async def _receive(self) -> Message:

@@ -6,27 +6,44 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
+from rucket.net.cluster.member_identity import peer_name
 from rucket.net.duplex_protocol import DuplexProtocol
 from rucket.net.http.connection import Connection
 from rucket.net.http.server import HttpServer
-from rucket.ports.asgi import ClientGoneError
+from rucket.ports.asgi import PEER_NAME, ClientGoneError
 from rucket.ports.duplex import UPGRADE
 
 if TYPE_CHECKING:
-    from rucket.ports.asgi import Message
+    import asyncio
+
+    from rucket.net.http.request_head import RequestHead
+    from rucket.ports.asgi import Message, Scope
     from rucket.ports.duplex import ServingHandler
 
 _SWITCHING = "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: {}\r\n\r\n"
 
 
 class UpgradableConnection(Connection):
-    """A connection that supports the `UPGRADE` message.
+    """A connection from another node or region, which supports the `UPGRADE` message.
 
     After an upgrade, the server still counts the connection, checks its timeouts and stops it at
     shutdown.
     """
 
     _handler: ServingHandler | None = None
+    _peer_name = ""
+
+    @override
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        if (tls := transport.get_extra_info("ssl_object")) is not None:
+            self._peer_name = peer_name(tls)
+        super().connection_made(transport)
+
+    @override
+    def _scope(self, head: RequestHead) -> Scope:
+        scope = super()._scope(head)
+        scope[PEER_NAME] = self._peer_name
+        return scope
 
     @override
     def stop(self) -> None:

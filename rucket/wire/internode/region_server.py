@@ -2,14 +2,16 @@
 
 `rucket.model.region_messages` defines the messages, `rucket.net.region_client` is the client, and
 `rucket.service.geo` applies the changes. Every caller has already authenticated with a certificate
-issued for this deployment.
+issued for this deployment, which names the caller's region. `RegionsApp` admits that region
+(`rucket.service.geo.admission`) before it reads a body or runs a route, so no route checks the
+sender itself.
 """
 
 from __future__ import annotations
 
 import re
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote
 
 from rucket.model.comparison_messages import CompareRequest
@@ -40,8 +42,15 @@ from rucket.model.region_messages import (
     decode_piece,
     encode_message,
 )
-from rucket.ports.asgi import FORWARDED_BUCKET, IS_FORWARDED, IS_OVER_CONNECTION_LIMIT, TLS_VERSION
+from rucket.ports.asgi import (
+    FORWARDED_BUCKET,
+    IS_FORWARDED,
+    IS_OVER_CONNECTION_LIMIT,
+    PEER_NAME,
+    TLS_VERSION,
+)
 from rucket.service.bucket_replication.status import replication_watermarks
+from rucket.service.geo.admission import admit_sender
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.incoming import RECEIVED_PREFIX, IncomingChanges
@@ -51,18 +60,33 @@ from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
+from rucket.wire.s3.malformed_requests import render_malformed_request
 
 if TYPE_CHECKING:
-    from rucket.ports.asgi import Application, Receive, Scope, Send
+    from collections.abc import Awaitable, Callable
+
+    from rucket.model.records import Record
+    from rucket.ports.asgi import Application, HeaderPairs, Receive, Scope, Send
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.coordination import RegionCoordinator
 
 IN_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 IDLE_S_MAX: Final = 60.0
 
 _FORWARDED: Final = FORWARDED_HEADER.encode()
 _FORWARDED_SCHEME: Final = FORWARDED_SCHEME_HEADER.encode()
-_ID = "[0-9a-f]{32}"
-_CHUNK_PATH = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
+_UNKNOWN: Final = "the requested operation is unknown"
+_STATUSES: Final[dict[type[Exception], HTTPStatus]] = {
+    MalformedMessageError: HTTPStatus.BAD_REQUEST,
+    RegionRejectedError: HTTPStatus.CONFLICT,
+    StorageFullError: HTTPStatus.INSUFFICIENT_STORAGE,
+    CorruptionError: HTTPStatus.INTERNAL_SERVER_ERROR,
+    UnknownFormatError: HTTPStatus.INTERNAL_SERVER_ERROR,
+    CommitUnknownError: HTTPStatus.SERVICE_UNAVAILABLE,
+    OverloadedError: HTTPStatus.SERVICE_UNAVAILABLE,
+    OperatingError: HTTPStatus.SERVICE_UNAVAILABLE,
+}
+"""The status for each error. The first match applies."""
 
 
 class _RefusedError(Exception):
@@ -71,6 +95,104 @@ class _RefusedError(Exception):
     def __init__(self, status: HTTPStatus, reason: str) -> None:
         super().__init__(reason)
         self.status = status
+
+
+class AdmittedRequest(NamedTuple):
+    """A request from a member of the deployment.
+
+    Attributes:
+        arguments: The groups of the route's path pattern.
+    """
+
+    context: ServiceContext
+    sender: str
+    arguments: tuple[str, ...]
+    body: bytearray
+
+
+class Route(NamedTuple):
+    """An operation that other regions can request.
+
+    Attributes:
+        path: A regular expression for the path after `PATH`.
+        respond: Returns the response message, or the bytes of the response.
+        needs_join: Whether the request is refused until this region has joined.
+    """
+
+    method: str
+    path: str
+    respond: Callable[[AdmittedRequest], Awaitable[Record | bytes]]
+    needs_join: bool = True
+
+
+async def _handshake(request: AdmittedRequest) -> RegionHandshake:
+    context = request.context
+    with context.index.snapshot() as snapshot:
+        joined = joined_region_name(snapshot)
+        received_position = stream_position(snapshot, RECEIVED_PREFIX + request.sender)
+        reported = replicated_from_region(snapshot, context.settings.other_regions)
+        replicated = replication_watermarks(snapshot)
+        version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
+    return RegionHandshake(
+        PROTOCOL_VERSION,
+        context.settings.region,
+        joined,
+        context.clock.wall_ms(),
+        received_position,
+        reported,
+        replicated,
+        version,
+        epoch,
+    )
+
+
+async def _apply_changes(request: AdmittedRequest) -> Record:
+    return await IncomingChanges(request.context).apply(decode_message(request.body, Batch))
+
+
+async def _open_upload(request: AdmittedRequest) -> Record:
+    return await open_upload(request.context, decode_message(request.body, UploadRequest))
+
+
+async def _store_piece(request: AdmittedRequest) -> bytes:
+    name, upload_id, number = request.arguments
+    location = name, bytes.fromhex(upload_id), int(number)
+    if not await store_piece(request.context, *location, decode_piece(request.body)):
+        raise _RefusedError(
+            HTTPStatus.NOT_FOUND, "the upload does not exist in the receiving region"
+        )
+    return b""
+
+
+async def _read_keys(request: AdmittedRequest) -> Record:
+    return await _coordinator(request).keys.respond(decode_message(request.body, KeyRequest))
+
+
+async def _commit_write(request: AdmittedRequest) -> Record:
+    decisions = _coordinator(request).decisions
+    return await decisions.respond(decode_message(request.body, ConditionalWrite))
+
+
+async def _compare(request: AdmittedRequest) -> Record:
+    query = decode_message(request.body, CompareRequest)
+    return await respond_to_comparison(request.context, query)
+
+
+def _coordinator(request: AdmittedRequest) -> RegionCoordinator:
+    if (coordinator := coordinator_of(request.context)) is None:
+        raise _RefusedError(HTTPStatus.NOT_FOUND, _UNKNOWN)
+    return coordinator
+
+
+ROUTES: Final = (
+    Route("GET", "", _handshake, needs_join=False),
+    Route("POST", "/changes", _apply_changes),
+    Route("POST", "/uploads", _open_upload),
+    Route("PUT", "/uploads/([0-9a-f]{48})/([0-9a-f]{32})/([0-9]{1,5})", _store_piece),
+    Route("POST", "/keys", _read_keys),
+    Route("POST", "/writes", _commit_write),
+    Route("POST", "/compare", _compare),
+)
 
 
 class RegionsApp:
@@ -83,115 +205,48 @@ class RegionsApp:
     def __init__(self, context: ServiceContext, s3: Application) -> None:
         self._context = context
         self._s3 = s3
-        self._incoming = IncomingChanges(context)
-        self._coordinator = coordinator_of(context)
         self._reserved_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles a request."""
-        headers = dict(scope["headers"])
-        if _FORWARDED in headers:
-            forwarded = headers[_FORWARDED].decode("latin-1")
-            forwarded, _, tls_version = forwarded.partition(FORWARDED_TLS_PARAMETER)
-            remote, has_bucket, bucket = forwarded.partition(FORWARDED_BUCKET_PARAMETER)
-            host, _, port = remote.rpartition(":")
-            scheme = headers.get(_FORWARDED_SCHEME, b"http").decode("latin-1")
-            client = (host, int(port) if port.isdigit() else 0)
-            scope = {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}
-            if has_bucket:
-                scope[FORWARDED_BUCKET] = unquote(bucket)
-            scope[TLS_VERSION] = tls_version
-            await self._s3(scope, receive, send)
-            return
+        is_forwarded = _FORWARDED in dict(scope["headers"])
+        route, arguments = (None, ()) if is_forwarded else _find_route(scope)
+        sender, needs_join = scope.get(PEER_NAME, ""), route is not None and route.needs_join
+        headers: HeaderPairs = []
         try:
-            status, body = HTTPStatus.OK, await self._response_for(scope, receive)
-        except _RefusedError as error:
-            status, body = error.status, str(error).encode()
-        except MalformedMessageError as error:
-            status, body = HTTPStatus.BAD_REQUEST, str(error).encode()
+            admit_sender(self._context, sender, needs_join=needs_join)
         except RegionRejectedError as error:
             status, body = HTTPStatus.CONFLICT, str(error).encode()
-        except StorageFullError as error:
-            status, body = HTTPStatus.INSUFFICIENT_STORAGE, str(error).encode()
-        except (CorruptionError, UnknownFormatError) as error:
-            status, body = HTTPStatus.INTERNAL_SERVER_ERROR, str(error).encode()
-        except (CommitUnknownError, OverloadedError, OperatingError) as error:
-            status, body = HTTPStatus.SERVICE_UNAVAILABLE, str(error).encode()
-        start = {
-            "type": "http.response.start",
-            "status": status,
-            "headers": [(b"content-length", b"%d" % len(body))],
-            "body": body,
-        }
-        await send(start)
-
-    async def _response_for(self, scope: Scope, receive: Receive) -> bytes:
-        if scope[IS_OVER_CONNECTION_LIMIT]:
-            raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
-        path = scope["raw_path"].decode("latin-1").removeprefix(PATH)
-        match scope["method"], path:
-            case "GET", "":
-                return encode_message(self._handshake(scope["query_string"].decode("latin-1")))
-            case "POST", "/changes":
-                batch = decode_message(await self._read(scope, receive), Batch)
-                self._check_joined()
-                return encode_message(await self._incoming.apply(batch))
-            case "POST", "/uploads":
-                request = decode_message(await self._read(scope, receive), UploadRequest)
-                self._check_joined()
-                return encode_message(await open_upload(self._context, request))
-            case "POST", "/keys" if self._coordinator is not None:
-                keys = decode_message(await self._read(scope, receive), KeyRequest)
-                self._check_joined()
-                return encode_message(await self._coordinator.keys.respond(keys))
-            case "POST", "/writes" if self._coordinator is not None:
-                write = decode_message(await self._read(scope, receive), ConditionalWrite)
-                self._check_joined()
-                return encode_message(await self._coordinator.decisions.respond(write))
-            case "POST", "/compare":
-                query = decode_message(await self._read(scope, receive), CompareRequest)
-                return encode_message(await respond_to_comparison(self._context, query))
-            case "PUT", _ if found := _CHUNK_PATH.fullmatch(path):
-                data = decode_piece(await self._read(scope, receive))
-                name, upload_id, number = found.groups()
-                location = name, bytes.fromhex(upload_id), int(number)
-                if not await store_piece(self._context, *location, data):
-                    raise _RefusedError(
-                        HTTPStatus.NOT_FOUND, "the upload does not exist in the receiving region"
-                    )
-                return b""
-            case _:
-                raise _RefusedError(HTTPStatus.NOT_FOUND, "the requested operation is unknown")
-
-    def _handshake(self, region: str) -> RegionHandshake:
-        with self._context.index.snapshot() as snapshot:
-            joined = joined_region_name(snapshot)
-            received_position = (
-                stream_position(snapshot, RECEIVED_PREFIX + region) if region else None
-            )
-            reported = replicated_from_region(snapshot, self._context.settings.other_regions)
-            replicated = replication_watermarks(snapshot)
-            version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
-        wall_ms = self._context.clock.wall_ms()
-        local_region = self._context.settings.region
-        return RegionHandshake(
-            PROTOCOL_VERSION,
-            local_region,
-            joined,
-            wall_ms,
-            received_position,
-            reported,
-            replicated,
-            version,
-            epoch,
+            if is_forwarded:  # The forwarding region passes the response on to an S3 client.
+                status = HTTPStatus.SERVICE_UNAVAILABLE
+                headers, body = render_malformed_request(status, str(error))
+        else:
+            if is_forwarded:
+                await self._s3(_forwarded_scope(scope), receive, send)
+                return
+            status, body = await self._run(route, arguments, scope, receive)
+        headers.append((b"content-length", b"%d" % len(body)))
+        await send(
+            {"type": "http.response.start", "status": status, "headers": headers, "body": body}
         )
 
-    def _check_joined(self) -> None:
-        if not self._context.index.read(joined_region_name):
-            raise RegionRejectedError(
-                "the receiving region has not joined the other regions. Run `rucket geo join` "
-                "in that region"
-            )
+    async def _run(
+        self, route: Route | None, arguments: tuple[str, ...], scope: Scope, receive: Receive
+    ) -> tuple[HTTPStatus, bytes]:
+        if scope[IS_OVER_CONNECTION_LIMIT]:
+            return HTTPStatus.SERVICE_UNAVAILABLE, b"too many connections"
+        if route is None:
+            return HTTPStatus.NOT_FOUND, _UNKNOWN.encode()
+        try:
+            body = bytearray() if route.method == "GET" else await self._read(scope, receive)
+            request = AdmittedRequest(self._context, scope[PEER_NAME], arguments, body)
+            response = await route.respond(request)
+        except _RefusedError as error:
+            return error.status, str(error).encode()
+        except tuple(_STATUSES) as error:
+            status = next(each for kind, each in _STATUSES.items() if isinstance(error, kind))
+            return status, str(error).encode()
+        return HTTPStatus.OK, response if isinstance(response, bytes) else encode_message(response)
 
     async def _read(self, scope: Scope, receive: Receive) -> bytearray:
         """Reads the request body, if it fits within the size and memory limits."""
@@ -224,3 +279,27 @@ class RegionsApp:
             return body
         finally:
             self._reserved_bytes -= size_bytes
+
+
+def _find_route(scope: Scope) -> tuple[Route | None, tuple[str, ...]]:
+    path = scope["raw_path"].decode("latin-1").removeprefix(PATH)
+    for route in ROUTES:
+        if route.method == scope["method"] and (found := re.fullmatch(route.path, path)):
+            return route, found.groups()
+    return None, ()
+
+
+def _forwarded_scope(scope: Scope) -> Scope:
+    """Returns the scope of a forwarded request as the forwarding region received it."""
+    headers = dict(scope["headers"])
+    forwarded = headers[_FORWARDED].decode("latin-1")
+    forwarded, _, tls_version = forwarded.partition(FORWARDED_TLS_PARAMETER)
+    remote, has_bucket, bucket = forwarded.partition(FORWARDED_BUCKET_PARAMETER)
+    host, _, port = remote.rpartition(":")
+    scheme = headers.get(_FORWARDED_SCHEME, b"http").decode("latin-1")
+    client = (host, int(port) if port.isdigit() else 0)
+    scope = {**scope, "client": client, "scheme": scheme, IS_FORWARDED: True}
+    if has_bucket:
+        scope[FORWARDED_BUCKET] = unquote(bucket)
+    scope[TLS_VERSION] = tls_version
+    return scope

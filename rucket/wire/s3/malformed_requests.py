@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 _CODES = {
     HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE: "RequestHeaderSectionTooLarge",
     HTTPStatus.NOT_IMPLEMENTED: "NotImplemented",
+    HTTPStatus.SERVICE_UNAVAILABLE: "ServiceUnavailable",
     HTTPStatus.HTTP_VERSION_NOT_SUPPORTED: "HttpVersionNotSupported",
 }
 _DEFAULT_CODE = "BadRequest"

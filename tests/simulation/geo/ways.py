@@ -12,6 +12,7 @@ A request, or its answer, may be lost; what its sender has given up may arrive m
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from inspect import iscoroutinefunction
 from typing import TYPE_CHECKING, Any
 
@@ -68,6 +69,7 @@ class Ways:
         Raises:
             RegionUnreachableError: there is none; it may have done what it was asked.
         """
+        request = replace(request, peer_name=source)
         if self.piece_delay_s and request.raw_path.startswith(f"{PATH}/uploads/".encode()):
             await self._tasks.sleep(self.piece_delay_s)
         await self._travel(source, target, request)

@@ -39,11 +39,6 @@ async def respond_to_comparison(context: ServiceContext, request: CompareRequest
     Raises:
         RegionRejectedError: This region cannot take part in a comparison at the moment.
     """
-    if request.region not in context.settings.other_regions:
-        raise RegionRejectedError(
-            f"geo.regions in region {context.settings.region} does not list {request.region} as a "
-            "peer. Use the same list in all regions"
-        )
     if context.cluster is not None:
         await context.cluster.read_barrier()
     reply = partial(_reply, context, request)

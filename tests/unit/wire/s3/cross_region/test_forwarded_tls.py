@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket.model.region_messages import FORWARDED_HEADER
-from rucket.ports.asgi import TLS_VERSION
+from rucket.ports.asgi import PEER_NAME, TLS_VERSION
 from rucket.wire.internode.region_server import RegionsApp
 
 
@@ -22,7 +22,9 @@ def test_only_the_forwarding_region_states_the_tls_version(forwarded, expected):
         seen.append((scope[TLS_VERSION], scope["client"]))
 
     headers = [(FORWARDED_HEADER.encode(), forwarded), (b"x-rucket-forwarded-tls", b"1.3")]
-    app = RegionsApp(SimpleNamespace(commits=None), s3)
-    asyncio.run(app({"headers": headers, TLS_VERSION: "1.3"}, None, None))
+    app = RegionsApp(
+        SimpleNamespace(settings=SimpleNamespace(region="eu", other_regions=("us",))), s3
+    )
+    asyncio.run(app({"headers": headers, TLS_VERSION: "1.3", PEER_NAME: "us"}, None, None))
 
     assert seen == [(expected, ("10.0.0.1", 5))]

@@ -26,8 +26,20 @@ _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
 _TEMPORARY = ".rucket-tmp-*"
 _HEX_ID = "[0-9a-f]" * 8
-# These patterns follow the directory layout in docs/internals/on_disk_format.md. An identity file
-# comes last, so that an interrupted deletion can be repeated.
+_ARCHIVES = (
+    "damaged",
+    "forgotten",
+    "consensus-damaged",
+    "consensus-left",
+    "embedded",
+    "rolled-back",
+)
+_CHECKPOINT = f"checkpoints/{'[0-9]' * 20}.ckpt"
+_INDEXES = ("index", "rebuilding", "rebuilt", "replaced")
+_SQLITE_SUFFIXES = ("", "-wal", "-shm", "-journal")
+# These patterns follow the directory layout in docs/internals/on_disk_format.md. An open wildcard
+# would also match an operator's files, so only names with Rucket's own prefix may have one. An
+# identity file comes last, so that an interrupted deletion can be repeated.
 _DEVICE_ENTRIES = (
     *(_TEMPORARY, "files", "foreign", "packed", "quarantine", "probe", "restoring"),
     "device.json",
@@ -35,12 +47,12 @@ _DEVICE_ENTRIES = (
 _DATA_ENTRIES = (
     *(f"{parent}{_TEMPORARY}" for parent in ("", "keys/", "seed/", "index/", "checkpoints/")),
     *("LOCK", "reserve", "devices.json", "quarantine", "run", "state"),
-    *("wal", "wal-repaired", "wal-replaced", "damaged-*", "forgotten-*"),
-    *("consensus", "consensus.json", "consensus-damaged-*", "consensus-left-*"),
-    *("database.json", "moving-out", f"embedded-{_HEX_ID}", f"rolled-back-{_HEX_ID}"),
-    *("keys/sealing.key", "keys/encryption.json", "seed/checkpoint", "seed/*.new"),
-    *(f"index/{name}.db*" for name in ("index", "rebuilding", "rebuilt", "replaced")),
-    *("checkpoints/*.ckpt", "checkpoints/*.new", "checkpoints/*.damaged"),
+    *("wal", "wal-repaired", "wal-replaced"),
+    *("consensus", "consensus.json", "database.json", "moving-out"),
+    *(f"{name}-{_HEX_ID}" for name in _ARCHIVES),
+    *("keys/sealing.key", "keys/encryption.json", "seed/checkpoint"),
+    *(f"index/{name}.db{suffix}" for name in _INDEXES for suffix in _SQLITE_SUFFIXES),
+    *(_CHECKPOINT, f"{_CHECKPOINT}.damaged"),
     *(f"blobs/{name}" for name in _DEVICE_ENTRIES),
     *(CLAIM, _IDENTITY),
 )
@@ -129,7 +141,9 @@ def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
         if not parent.is_dir() or (subdirectory and parent.is_symlink()):
             continue
         for entry in parent.iterdir():
-            if fnmatchcase(entry.name, name) or fnmatchcase(entry.name, f"{name}.new"):
+            if fnmatchcase(entry.name, name) or (
+                fnmatchcase(entry.name, f"{name}.new") and not entry.is_dir()
+            ):
                 _remove(entry)
         if subdirectory:
             with contextlib.suppress(OSError):

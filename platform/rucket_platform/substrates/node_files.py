@@ -32,7 +32,15 @@ _FORMAT_VERSION = 1
 _DEFAULT_SHUTDOWN_TIMEOUT_S = 15.0
 _LOG_SIZE_BYTES_MAX = 16 * 1024 * 1024
 _TAIL_SIZE_BYTES_MAX = 64 * 1024
-_NODE_ENTRIES = ("log/node.log*", "tls", "next.toml", "node.json", "node.lock", "rucket.toml")
+_NODE_ENTRIES = (
+    "log/node.log",
+    "log/node.log.1",
+    "tls",
+    "next.toml",
+    "node.json",
+    "node.lock",
+    "rucket.toml",
+)
 
 _logger = logging.getLogger(__name__)
 

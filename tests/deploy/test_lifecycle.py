@@ -165,6 +165,27 @@ def test_adding_a_region_leaves_the_others_alone(project: Project) -> None:
     assert s3_client(regions["us"]).list_buckets()["Buckets"] == []
 
 
+@pytest.mark.parametrize("program", ["rucketctl", pytest.param("pulumi", marks=pytest.mark.slow)])
+def test_data_is_erased_only_if_the_stack_file_still_permits_it(project, program):
+    def remove():
+        is_plain = program == "pulumi"
+        return project.pulumi("destroy", "--yes") if is_plain else project.run("down")
+
+    eu = region("eu")
+    data = project.node_directory("eu", "eu-1") / "data"
+    project.declare({"data": "delete", "regions": [eu]})
+    project.run("up")
+
+    project.declare({"data": "keep", "regions": [eu]})
+    assert "Erased" not in remove().all
+    assert (data / "rucket.json").exists()
+
+    project.declare({"data": "delete", "regions": [eu]})
+    project.run("up")
+    assert "Erased the data of node eu-1" in remove().all
+    assert not data.exists()
+
+
 @on_every_substrate_in_long_runs
 def test_down_keeps_data_and_credentials_until_told_otherwise(project: Project) -> None:
     """`down` leaves no process; kept data comes back by `up`, `data: delete` removes it."""

@@ -8,6 +8,7 @@ buckets, users and access keys.
 from __future__ import annotations
 
 import asyncio
+import logging
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -45,7 +46,8 @@ from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
-from rucket_platform.provider.guards import ownership
+from rucket_platform.provider.engine.operation import current_stack_file
+from rucket_platform.provider.guards import erasure, ownership
 from rucket_platform.provider.guards.change_check import (
     ChangeCheckKind,
     RemovalGuardKind,
@@ -117,6 +119,8 @@ _DIFF_KINDS = {
     (Effect.REPLACE, False, True): PropertyDiffKind.ADD_REPLACE,
     (Effect.REPLACE, True, False): PropertyDiffKind.DELETE_REPLACE,
 }
+
+_logger = logging.getLogger(__name__)
 
 
 class RucketProvider(Provider):
@@ -273,14 +277,14 @@ class RucketProvider(Provider):
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
         if layout_of is not None:
             await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))
-        delete, placement = (
-            partial(kind.delete, request.resource_id, state),
-            _placement(kind, state),
-        )
-        if placement is None:
+        stack, project = request.urn.removeprefix("urn:pulumi:").split("::")[:2]
+        if erasure.may_erase(state):
+            consent = erasure.read_consent(current_stack_file(stack))
+            state = erasure.permitted_state(kind.token, state, consent)
+        delete = partial(_delete, kind, request.resource_id, state)
+        if (placement := _placement(kind, state)) is None:
             await asyncio.to_thread(delete)
         else:
-            stack, project = request.urn.removeprefix("urn:pulumi:").split("::")[:2]
             await asyncio.to_thread(
                 ownership.delete_if_owned, placement, f"{project}/{stack}", delete
             )
@@ -338,6 +342,12 @@ def _placement(kind: ResourceKind, values: Properties) -> Placement | None:
     if kind.token in _SERVICE_DIRECTORIES:
         return Placement.of_service(str(_SERVICE_DIRECTORIES[kind.token]), values)
     return None
+
+
+def _delete(kind: ResourceKind, resource_id: str, state: Properties) -> None:
+    kind.delete(resource_id, state)
+    if (erased := erasure.erased_data(kind.token, state)) is not None:
+        _logger.warning("Erased %s.", erased)
 
 
 def _create(kind: ResourceKind, inputs: Properties) -> tuple[str, Properties]:

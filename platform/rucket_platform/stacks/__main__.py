@@ -23,6 +23,8 @@ from rucket_platform.invocation import (
 )
 from rucket_platform.provider.endpoint import LoadBalancers
 from rucket_platform.provider.engine.login import without_secrets
+from rucket_platform.provider.guards.erasure import permitted_state, read_consent
+from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine
@@ -188,10 +190,19 @@ class Commands:
 
     def down(self) -> int:
         """Destroy the stack, keeping or deleting its data as declared."""
+        self._check_erasure()
         removed = self._engine.destroy()
         self._workspace.ca_file.unlink(missing_ok=True)
         _print(f"stack {self._workspace.stack} is down (resources removed: {removed})")
         return 0
+
+    def _check_erasure(self) -> None:
+        """Raise the provider's refusal to erase volumes before any resource is removed."""
+        consent = read_consent(self._workspace.stack_file)
+        if consent.keeps_data:
+            for entry in self._engine.resources():
+                if entry["type"] in (HelmReleaseKind.token, HostNodeKind.token):
+                    permitted_state(entry["type"], entry.get("outputs") or {}, consent)
 
     def status(self) -> int:
         """Show the live status of nodes and replication. Returns 1 unless everything is running."""

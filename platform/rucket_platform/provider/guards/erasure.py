@@ -1,0 +1,140 @@
+"""Erases data only if both the Pulumi state and the stack file permit it.
+
+Pulumi deletes a resource with the inputs of the last `up`. The operator may have changed the stack
+file to `data: keep` since then, or may have removed `force_destroy`. Every deletion therefore
+passes through `permitted_state`, which withdraws the permissions that the file no longer gives.
+
+Kubernetes and AWS delete volumes according to a policy that only `up` changes. A deletion there is
+refused until the state and the stack file agree.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+import yaml
+
+from rucket_platform.errors import ResourceRefused
+from rucket_platform.invocation import command
+from rucket_platform.provider.bucket import BucketKind
+from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.host_properties import lost_hosts
+from rucket_platform.provider.hosts.host_node import HostNodeKind
+from rucket_platform.provider.monitoring import MonitoringKind
+from rucket_platform.provider.node import NodeKind
+from rucket_platform.settings_file.text_file import read_text
+from rucket_platform.topology import DataRemoval
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from rucket_platform.provider.properties import Properties
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """The data that a stack file protects. The default leaves the decision to the state.
+
+    Attributes:
+        keeps_data: Whether the file lacks `data: delete`.
+        kept_buckets: The buckets that the file declares, but never with `force_destroy`.
+        has_cloud_volumes: Whether the stack also owns the disks of its hosts.
+    """
+
+    keeps_data: bool = False
+    kept_buckets: frozenset[str] = frozenset()
+    has_cloud_volumes: bool = False
+
+
+def read_consent(stack_file: Path | None) -> Consent:
+    """Read the consent from a stack file, which may be invalid in other respects.
+
+    A program that declares its topology in code has no `rucket:topology`. An encrypted topology
+    cannot be read. The state decides alone in both cases.
+
+    Raises:
+        ResourceRefused: The file is too damaged to show whether data may be erased.
+    """
+    if stack_file is None or not stack_file.exists():
+        return Consent()
+    try:
+        config = (yaml.safe_load(read_text(stack_file)) or {}).get("config") or {}
+        topology = config.get("rucket:topology")
+        if isinstance(topology, str):  # `pulumi config set` stores JSON as a string.
+            topology = yaml.safe_load(topology)
+        if topology is None or "secure" in topology:
+            return Consent()
+        return Consent(
+            keeps_data=topology.get("data") != DataRemoval.DELETE,
+            kept_buckets=_kept_buckets(topology),
+            has_cloud_volumes="rucket:aws" in config,
+        )
+    except (yaml.YAMLError, AttributeError, KeyError, TypeError) as error:
+        raise ResourceRefused(
+            f"`rucket:topology` in {stack_file.name} is invalid, so Rucket cannot check whether "
+            "data may be erased. No data was erased. Correct the file, and repeat the command. "
+            f"`{command('preview')}` shows the invalid field."
+        ) from error
+
+
+def _kept_buckets(topology: Any) -> frozenset[str]:
+    buckets = [
+        bucket for region in topology.get("regions") or () for bucket in region.get("buckets") or ()
+    ]
+    forced = {str(bucket["name"]) for bucket in buckets if bucket.get("force_destroy") is True}
+    return frozenset(str(bucket["name"]) for bucket in buckets) - forced
+
+
+def may_erase(state: Properties) -> bool:
+    """Whether the state permits the deletion of a resource to erase data."""
+    persistence = (state.get("values") or {}).get("persistence") or {}
+    return (
+        state.get("data") == DataRemoval.DELETE
+        or persistence.get("whenDeleted") == "Delete"
+        or bool(state.get("force_destroy"))
+    )
+
+
+def permitted_state(token: str, state: Properties, consent: Consent) -> Properties:
+    """Return the state with which a resource may be deleted.
+
+    Raises:
+        ResourceRefused: The deletion would erase volumes that the stack file protects.
+    """
+    if token == BucketKind.token:
+        is_kept = state["bucket"] in consent.kept_buckets
+        return {**state, "force_destroy": False} if is_kept else state
+    if not consent.keeps_data or not may_erase(state):
+        return state
+    if token == HelmReleaseKind.token or (
+        token == HostNodeKind.token and consent.has_cloud_volumes
+    ):
+        raise ResourceRefused(
+            f"the stack file keeps the data, but region {state['region']} was deployed with `data: "
+            "delete`, so its volumes would be erased. No data was erased. To keep the data, run "
+            f"`{command('up')}` with the region in the stack file, and then repeat this command. "
+            "To erase the data, set `data: delete`."
+        )
+    return {**state, "data": DataRemoval.KEEP.value}
+
+
+def erased_data(token: str, state: Properties) -> str | None:
+    """Describe the data that the deletion of a resource has erased, if there was any."""
+    if not may_erase(state):
+        return None
+    match token:
+        case NodeKind.token:
+            return f"the data of node {state['node']} in {state['data_dir']}"
+        case HostNodeKind.token if (
+            host := state["hosts"][state["node"]]["name"]
+        ) not in lost_hosts():
+            return f"the data of node {state['node']} in {state['data_dir']} on host {host}"
+        case HelmReleaseKind.token:
+            return f"the volumes of region {state['region']} in namespace {state['namespace']}"
+        case MonitoringKind.token:
+            return "the stored metrics of Prometheus"
+        case BucketKind.token:
+            return f"all objects in bucket {state['bucket']}"
+        case _:
+            return None

@@ -6,7 +6,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.state.commands import NoteStream
+
 if TYPE_CHECKING:
+    from rucket.model.records import StreamPosition
     from rucket.observe.replication_metrics import RegionMetrics
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogReader
@@ -14,6 +19,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.state.commands import StreamNote
 
 
 class StreamPorts(msgspec.Struct, frozen=True):
@@ -32,3 +38,15 @@ class StreamPorts(msgspec.Struct, frozen=True):
     outgoing: OutgoingChanges
     other: PeerRegion
     observer: RegionMetrics
+
+    @property
+    def stream(self) -> str:
+        """The name under which the stream's position and notes are stored."""
+        return STREAM_PREFIX + self.other.name
+
+    async def commit_notes(
+        self, *notes: StreamNote, position: StreamPosition | None = None
+    ) -> None:
+        """Durably stores notes of the stream, and optionally a new position."""
+        command = NoteStream(new_commit_id(self.gateway), self.stream, position, notes)
+        committed(await self.gateway.commits.commit(command))

@@ -25,15 +25,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.jobs.region_changes import (
-    ChangedRows,
-    access_changes,
-    attribute_changes,
-    has_later_bucket_deletion,
-    read_changes,
-)
+from rucket.jobs.region_changes import ChangedRows, has_later_bucket_deletion, read_changes
+from rucket.jobs.region_handshakes import Handshakes
+from rucket.jobs.region_overtaking import Overtaking
 from rucket.jobs.region_ports import StreamPorts
 from rucket.jobs.region_retries import Retries
+from rucket.jobs.region_status import Phase, StreamStatus
+from rucket.jobs.region_withholding import Withholding
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import (
@@ -42,59 +40,34 @@ from rucket.model.errors import (
     RegionRejectedError,
     RegionUnreachableError,
 )
-from rucket.model.feature_versions import IAM_VERSION, IMPORTS_VERSION
-from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.imported_ids import is_imported
+from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
-from rucket.model.region_messages import PROTOCOL_VERSION, Batch, Result
+from rucket.model.region_messages import Batch, Result
 from rucket.ports.jobs import JobName
-from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new
 from rucket.service.geo.relayed_removals import relayed_removals
-from rucket.service.geo.stream_notes import (
-    FULL_SYNC_KEY,
-    SENT_KEY,
-    STATE_KEY,
-    STREAM_PREFIX,
-    TARGETS_KEY,
-    WITHHELD_KEY,
-    StreamState,
-    decode_state,
-)
-from rucket.service.geo.watermarks import replicated_to_targets
-from rucket.service.region_support import LACKS_IAM_KEY
-from rucket.state.changes import (
-    BucketChange,
-    EntityChange,
-    VersionChange,
-    changes_of,
-    should_replicate,
-)
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
-from rucket.state.commands import NoteStream, StreamNote, decode_command
-from rucket.state.entity_kinds import KINDS
-from rucket.state.iam.indexing import supports_iam_records
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STATE_KEY, decode_state
+from rucket.state.changes import BucketChange, changes_of, should_replicate
+from rucket.state.commands import StreamNote, decode_command
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.region_messages import BatchResponse, RegionHandshake
+    from rucket.model.region_messages import BatchResponse
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
     from rucket.service.geo.sending import Uploads
+    from rucket.service.geo.stream_notes import StreamState
     from rucket.state.changes import Change
 
 __all__ = ["RegionStream", "StreamPorts"]
 
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
-_READS_AHEAD_MAX: Final = 16
 _COMMIT_INTERVAL_S: Final = 1.0
-_CLOCK_SKEW_NOISE_MS: Final = 100
 _HANDSHAKE_INTERVAL_S: Final = 5.0
-_SENT_NOTE_INTERVAL_MS: Final = 10 * 60 * 1000
 _POLL_INTERVAL_S: Final = 0.05
 _RETRY_S: Final = 1.0
 _RETRY_DELAY_S_MIN: Final = 0.2
@@ -103,11 +76,8 @@ _AHEAD_PAUSE_S_MAX: Final = 1.0
 _MS_PER_S: Final = 1000
 _NO_POSITION: Final = StreamPosition(0, 0)
 _OWES_SYNC: Final = "some versions could not be sent and will be retried. See the server log"
+_CLOCK_IS_BEHIND: Final = "the remote region's clock is behind"
 _CLASHES: Final = "a bucket with the same name has a different owner in that region"
-_STATES: Final = {
-    "following": "the region is receiving new changes",
-    "filling": "the region is receiving a full sync",
-}
 
 _logger = logging.getLogger(__name__)
 
@@ -126,16 +96,18 @@ class RegionStream:
     Attributes:
         name: The stream name under which the position is stored.
         lag_reported_at_s: See `WatchedStream`.
-        replicated: The other region's bucket replication progress (`RegionHandshake`).
     """
 
     def __init__(self, ports: StreamPorts) -> None:
         self._ports = ports
         self._tasks = ports.tasks
         self._clock = ports.gateway.clock
-        self.name = STREAM_PREFIX + ports.other.name
+        self.name = ports.stream
+        self._status = StreamStatus(ports)
+        self._handshakes = Handshakes(ports)
+        self._withholding = Withholding(ports, self._handshakes)
+        self._overtaking = Overtaking(ports, self._handshakes, self._withholding)
         self.lag_reported_at_s = -math.inf
-        self.replicated: dict[str, int] | None = {}
         self._created_hlc = self._now_hlc()
         self._position: StreamPosition | None = None
         self._heard: StreamPosition | None = None  # The other region has stored this position.
@@ -145,18 +117,15 @@ class RegionStream:
         self._retries = Retries(ports, self.name, resend)
         self._uploads = self._retries.new_uploads()
         self._sync_uploads = self._retries.new_uploads()
-        self._state = StreamState("following")
         self._committed: tuple[StreamPosition, StreamState, FullSync | None] | None = None
         self._committed_at_s = 0.0
-        self._read_ahead = _NO_POSITION
         self._has_moved = False
-        self._handshake_at_s = 0.0
-        self._sent_ms = 0
-        self._peer_version = 0
-        self._withheld_at_version: int | None = None
-        self._ahead_ms = 0
-        self._sent_count = 0
         self._delay_s = _RETRY_DELAY_S_MIN
+
+    @property
+    def replicated(self) -> dict[str, int] | None:
+        """The other region's bucket replication progress (`RegionHandshake`)."""
+        return self._handshakes.replicated
 
     def job(self) -> Job:
         """Returns the replication job.
@@ -189,25 +158,25 @@ class RegionStream:
         try:
             if self._position is None:
                 await self._begin()
-            elif self._clock.monotonic_s() - self._handshake_at_s > _HANDSHAKE_INTERVAL_S:
+            elif self._handshakes.age_s > _HANDSHAKE_INTERVAL_S:
                 await self._refresh_handshake()
-            await self._send_withheld()
+            if self._full_sync is None:
+                self._full_sync = await self._withholding.start_due_sync(self._now_hlc())
             self._uploads.check()
             pause_s = await self._send_next()
         except _ClockAheadError as error:
             self._ports.observer.waits(self._ports.other.name)
-            if self._state.state != "waiting":
-                self._set_state(
-                    StreamState("waiting", "the remote region's clock is behind", error.ahead_ms)
-                )
-                await self._commit(None)
+            if self._status.phase is not Phase.WAITING:
+                self._status.enter(Phase.WAITING, _CLOCK_IS_BEHIND, error.ahead_ms)
+                await self._status.commit()
             return min(error.ahead_ms / _MS_PER_S, _AHEAD_PAUSE_S_MAX)
         except RegionUnreachableError as error:
-            return await self._handle_failure("unreachable", str(error))
+            return await self._handle_failure(Phase.UNREACHABLE, str(error))
         except RegionRejectedError as error:
-            with suppress(OperatingError, _ClockAheadError):
-                await self._send_access_changes()
-            return await self._handle_failure("refused", str(error))
+            if self._position is not None:
+                with suppress(OperatingError):
+                    await self._on_refusal(self._uploads.resume_position(self._position))
+            return await self._handle_failure(Phase.REFUSED, str(error))
         except OperatingError:
             self.reset()  # A failed transfer is repeated only from the committed position.
             raise
@@ -221,94 +190,20 @@ class RegionStream:
         self._retries.reset()
         self._next_sync_step = self._position = self._full_sync = self._committed = None
 
-    async def _handle_failure(self, state: str, reason: str) -> float:
+    async def _on_refusal(self, stalled_at: StreamPosition) -> None:
+        """Sends what must not wait for refused data. `stalled_at` precedes all unfinished work."""
+        await self._overtaking.send_access_changes(stalled_at)
+
+    async def _handle_failure(self, phase: Phase, reason: str) -> float:
         """Reverts to the committed position and returns an exponential backoff delay."""
-        failed = StreamState(state, reason, self._ahead_ms)
         self.reset()  # The next node that responds may have lost data.
-        if failed != self._state:
-            self._set_state(failed)
-            await self._commit(None)
+        if self._status.enter(phase, reason, self._handshakes.ahead_ms):
+            await self._status.commit()
         delay_s = self._delay_s * self._ports.gateway.random.uniform(0.5, 1.0)
         self._delay_s = min(2 * self._delay_s, _RETRY_DELAY_S_MAX)
         return delay_s
 
-    def _set_state(self, state: StreamState) -> None:
-        if state.state != self._state.state:
-            level = logging.INFO if state.state in ("following", "filling") else logging.WARNING
-            reason = _STATES.get(state.state, state.reason)
-            _logger.log(level, "region %s: %s", self._ports.other.name, reason)
-        self._state = state
-        self._ports.observer.is_in(self._ports.other.name, state.state)
-
     # --- Handshake and position
-
-    async def _handshake(self) -> RegionHandshake:
-        """Performs the handshake and validates the identity and state of the other region."""
-        local_name, name = self._ports.gateway.settings.region, self._ports.other.name
-        handshake = await self._tasks.run_blocking(self._ports.other.handshake, local_name)
-        if handshake.protocol_version != PROTOCOL_VERSION:
-            raise RegionRejectedError(
-                f"region {name} uses version {handshake.protocol_version} of the inter-region "
-                f"protocol, but this region uses version {PROTOCOL_VERSION}. Run the same release "
-                "in both regions"
-            )
-        if handshake.region != name:
-            raise RegionRejectedError(
-                f"the address configured for region {name} points to a server in region "
-                f"{handshake.region}. Correct geo.regions"
-            )
-        if not handshake.joined_as:
-            raise RegionRejectedError(
-                f"region {name} has its own data and has not joined the deployment. Run `rucket "
-                "geo join` in that region"
-            )
-        self._handshake_at_s = self._clock.monotonic_s()
-        self.replicated = handshake.replicated
-        self._peer_version = handshake.cluster_version
-        ahead_ms = self._clock.wall_ms() - handshake.wall_ms
-        self._ports.observer.clock_differs(name, ahead_ms)
-        # Smaller differences are round-trip noise.
-        if abs(ahead_ms - self._ahead_ms) > _CLOCK_SKEW_NOISE_MS:
-            self._ahead_ms = ahead_ms
-        await self._record_sent(handshake.told)
-        await self._record_iam_support()
-        await self._record_target_progress()
-        return handshake
-
-    async def _record_target_progress(self) -> None:
-        """Records the other region's bucket replication progress, which every gateway needs."""
-        with self._ports.gateway.index.snapshot() as snapshot:
-            recorded = replicated_to_targets(snapshot, self._ports.other.name)
-        if recorded != self.replicated:
-            note = StreamNote(TARGETS_KEY, msgspec.msgpack.encode(self.replicated))
-            await self._commit_notes(None, note)
-
-    async def _record_iam_support(self) -> None:
-        """Records whether the other region's release is too old to enforce the IAM groups and
-        permissions boundaries that are in use.
-        """
-        # A new cluster has the oldest version only for the moments before it raises the version.
-        is_behind = OLDEST_CLUSTER_VERSION < self._peer_version < IAM_VERSION
-        with self._ports.gateway.index.snapshot() as snapshot:
-            is_behind = is_behind and supports_iam_records(snapshot)
-            is_recorded = stream_note(snapshot, self.name, LACKS_IAM_KEY) is not None
-        if is_behind != is_recorded:
-            await self._commit_notes(None, StreamNote(LACKS_IAM_KEY, b"1" if is_behind else None))
-
-    async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
-        """Periodically records the other region's replication progress.
-
-        For each of that region's peers, the record holds the timestamp up to which changes have
-        been replicated.
-
-        See `rucket.service.geo.watermarks`.
-        """
-        if not sent_hlcs or len(sent_hlcs) < len(self._ports.gateway.settings.other_regions):
-            return
-        sent_ms = physical_ms_of(min(sent_hlcs.values()))
-        if sent_ms - self._sent_ms > _SENT_NOTE_INTERVAL_MS:
-            await self._commit_notes(None, StreamNote(SENT_KEY, msgspec.msgpack.encode(sent_hlcs)))
-            self._sent_ms = sent_ms
 
     async def _refresh_handshake(self) -> bool:
         """Repeats the handshake, and restarts the stream if the other region has lost data.
@@ -316,7 +211,7 @@ class RegionStream:
         This detects data loss even if the connection was never interrupted. Returns whether the
         stream was restarted.
         """
-        heard, known = (await self._handshake()).heard, self._heard
+        heard, known = (await self._handshakes.perform()).heard, self._heard
         if known is None or (heard is not None and heard.sequence_number >= known.sequence_number):
             return False
         self.reset()
@@ -324,7 +219,7 @@ class RegionStream:
         return True
 
     async def _begin(self) -> None:
-        handshake = await self._handshake()
+        handshake = await self._handshakes.perform()
         position, self._full_sync = await self._tasks.run_blocking(self._load)
         heard, new_sync = handshake.heard, None
         if heard is None:  # The region is new or has lost its data.
@@ -333,11 +228,10 @@ class RegionStream:
             # The region was restored from a backup. Its own later writes are not in the local log.
             new_sync, position = self._new_full_sync(position, heard.hlc), heard
         self._full_sync = new_sync or self._full_sync
-        state = "following" if self._full_sync is None else "filling"
-        self._set_state(StreamState(state, ahead_ms=self._ahead_ms))
+        self._update_state()
         if new_sync is not None:
             # Once the region has received a position, its handshake no longer reveals the loss.
-            await self._commit(position, StreamNote(FULL_SYNC_KEY, new_sync.encode()))
+            await self._status.commit(position, StreamNote(FULL_SYNC_KEY, new_sync.encode()))
         self._position, self._heard = position, None if heard is None else position
 
     def _load(self) -> tuple[StreamPosition, FullSync | None]:
@@ -345,11 +239,10 @@ class RegionStream:
             position = stream_position(snapshot, self.name)
             full_sync = stream_note(snapshot, self.name, FULL_SYNC_KEY)
             state = stream_note(snapshot, self.name, STATE_KEY)
-            withheld = stream_note(snapshot, self.name, WITHHELD_KEY)
+            self._withholding.load(snapshot)
             applied = StreamPosition(*applied_position(snapshot))
-        self._withheld_at_version = None if withheld is None else int.from_bytes(withheld)
         if state is not None:
-            self._sent_count = decode_state(state).sent_count
+            self._status.sent_count = decode_state(state).sent_count
         if full_sync is not None:
             return position or applied, FullSync.decode(full_sync)
         return position or applied, self._new_full_sync(applied) if position is None else None
@@ -379,49 +272,7 @@ class RegionStream:
         self._position = await self._tasks.run_blocking(self._applied)
         self._full_sync = self._new_full_sync(self._position, since_hlc)
         self._next_sync_step = None  # Discard the progress of an unfinished full sync.
-        self._set_state(StreamState("filling", ahead_ms=self._ahead_ms))
-
-    async def _withhold_unsupported(self, changes: Sequence[Change]) -> Sequence[Change]:
-        """Filters out the entities that the other region does not support, and durably records that
-        entities were withheld.
-
-        Raises:
-            RegionRejectedError: The other region could not resolve the ID of an imported version.
-        """
-        if self._peer_version < IMPORTS_VERSION and any(
-            isinstance(each, VersionChange)
-            and each.version
-            and is_imported(each.version.version_id)
-            for each in changes
-        ):
-            raise RegionRejectedError(
-                f"region {self._ports.other.name} cannot store imported objects. Upgrade that "
-                "region and finalize the upgrade"
-            )
-        supported = [
-            change
-            for change in changes
-            if not isinstance(change, EntityChange)
-            or KINDS[change.key.kind].since_version <= self._peer_version
-        ]
-        recorded = self._withheld_at_version
-        if len(supported) < len(changes) and (recorded is None or recorded > self._peer_version):
-            note = StreamNote(WITHHELD_KEY, self._peer_version.to_bytes(2))
-            await self._commit_notes(None, note)
-            self._withheld_at_version = self._peer_version
-        return supported
-
-    async def _send_withheld(self) -> None:
-        """Starts a sync of all entities if some were withheld and the other region has since been
-        upgraded.
-        """
-        recorded = self._withheld_at_version
-        if recorded is None or recorded >= self._peer_version or self._full_sync is not None:
-            return
-        full_sync = FullSync.entities_only(self._now_hlc())
-        notes = StreamNote(FULL_SYNC_KEY, full_sync.encode()), StreamNote(WITHHELD_KEY, None)
-        await self._commit_notes(None, *notes)
-        self._full_sync, self._withheld_at_version = full_sync, None
+        self._update_state()
 
     def _applied(self) -> StreamPosition:
         with self._ports.index.snapshot() as snapshot:
@@ -442,31 +293,21 @@ class RegionStream:
         if (owed := self._retries.owed_sync) is not None:
             told_from_hlc = max(owed.told_from_hlc, full_sync.told_from_hlc if full_sync else 0)
             full_sync = msgspec.structs.replace(owed, told_from_hlc=told_from_hlc)
-        recorded = position, self._state, full_sync
+        recorded = position, self._status.state, full_sync
         now_s = self._clock.monotonic_s()
         has_state_changed = self._committed is None or recorded[1:] != self._committed[1:]
         is_due = is_urgent or now_s - self._committed_at_s >= _COMMIT_INTERVAL_S
         if recorded == self._committed or not (has_state_changed or (self._has_moved and is_due)):
             return
-        if now_s - self._handshake_at_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
+        if self._handshakes.age_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
             return  # The new position would have concealed that the region has lost data.
         region = self._ports.gateway.settings.region
         batch = Batch(region, (), (), told=position, told_after=self._heard)
         await self._tasks.run_blocking(self._ports.other.send_changes, batch)
         progress = None if full_sync is None else full_sync.encode()
-        await self._commit(position, StreamNote(FULL_SYNC_KEY, progress))
+        await self._status.commit(position, StreamNote(FULL_SYNC_KEY, progress))
         self._committed, self._committed_at_s, self._heard = recorded, now_s, position
         self._has_moved = position != self._position
-
-    async def _commit(self, position: StreamPosition | None, *notes: StreamNote) -> None:
-        state = msgspec.structs.replace(self._state, sent_count=self._sent_count)
-        await self._commit_notes(
-            position, StreamNote(STATE_KEY, msgspec.msgpack.encode(state)), *notes
-        )
-
-    async def _commit_notes(self, position: StreamPosition | None, *notes: StreamNote) -> None:
-        command = NoteStream(new_commit_id(self._ports.gateway), self.name, position, notes)
-        committed(await self._ports.gateway.commits.commit(command))
 
     # --- Sending
 
@@ -506,45 +347,10 @@ class RegionStream:
             while (page := await self._tasks.run_blocking(lambda: next(pages, None))) is not None:
                 await self._send_changes(page, self._uploads, position)
 
-    async def _send_access_changes(self) -> None:
-        """Sends later changes to permissions and bucket settings while the region refuses versions.
-
-        A revocation must not wait until a full disk has free space. The position does not advance,
-        so the stream sends these changes again.
-        """
-        if (stalled_at := self._position) is None:
-            return
-        if self._read_ahead.sequence_number < stalled_at.sequence_number:
-            self._read_ahead = stalled_at
-        for _ in range(_READS_AHEAD_MAX):
-            found = await self._tasks.run_blocking(self._next_changes, self._read_ahead)
-            if not found.has_records:
-                return
-            if changes := access_changes(found.changes, stalled_at):
-                await self._handshake()  # The refusal may have come from the wrong region.
-                await self._send_changes(changes, self._uploads, stalled_at)
-            if changes := attribute_changes(found.changes):
-                await self._handshake()
-                await self._offer_attributes(changes)
-            self._read_ahead = found.position
-
-    async def _offer_attributes(self, changes: Sequence[Change]) -> None:
-        """Updates the versions that the other region already has, and transfers no data."""
-        while changes:
-            sent = await self._tasks.run_blocking(
-                partial(self._ports.outgoing.build_batch, changes, with_data=False)
-            )
-            # An earlier release refuses these changes, which must not delay later revocations.
-            with suppress(RegionRejectedError):
-                reply = await self._tasks.run_blocking(self._ports.other.send_changes, sent.batch)
-                if Result.AHEAD in reply.results:
-                    raise _ClockAheadError(reply.ahead_ms)
-            changes = changes[sent.change_count :]
-
     def _update_state(self) -> None:
         reason = "" if self._retries.owed_sync is None else _OWES_SYNC
-        state = "filling" if reason or self._full_sync is not None else "following"
-        self._set_state(StreamState(state, reason, self._ahead_ms))
+        phase = Phase.FILLING if reason or self._full_sync is not None else Phase.FOLLOWING
+        self._status.enter(phase, reason, self._handshakes.ahead_ms)
 
     async def _send_sync_batch(self, full_sync: FullSync) -> bool:
         """Sends the next full sync batch, omitting data that the other region may already have.
@@ -606,6 +412,10 @@ class RegionStream:
             return FullSync.decode(full_sync).since_hlc
         return self._created_hlc if position is None else 0
 
+    async def _prepare(self, changes: Sequence[Change]) -> Sequence[Change]:
+        """Returns the changes to send. Every list of changes passes here, in order."""
+        return await self._withholding.filter(changes)
+
     async def _send_changes(
         self,
         changes: Sequence[Change],
@@ -620,7 +430,7 @@ class RegionStream:
             _ClockAheadError: The other region's clock has not yet reached the timestamp of a
                 change.
         """
-        changes = await self._withhold_unsupported(changes)
+        changes = await self._prepare(changes)
         while changes:
             sent = await self._tasks.run_blocking(
                 partial(self._ports.outgoing.build_batch, changes, with_data=with_data)
@@ -640,9 +450,7 @@ class RegionStream:
                         wanted.append(sent.sources[index])
                     else:
                         await uploads.add(sent, index, position)
-                count = len(response.results) - len(wanted)
-                self._sent_count += count
-                self._ports.observer.sent(self._ports.other.name, count)
+                self._status.count_sent(len(response.results) - len(wanted))
                 to_resend = [changes[source] for source in dict.fromkeys(wanted)]
                 await self._send_changes(to_resend, uploads, position)
             changes = changes[sent.change_count :]

@@ -15,7 +15,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.jobs import history, region_replication
+from rucket.jobs import history, region_handshakes, region_replication
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.geo import full_sync, outgoing, sending
 from rucket.service.geo.comparison import ranges
@@ -135,7 +135,7 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
         (recount, "_ROWS_PER_SCAN", 2),
         (history, "_ROWS_PER_STEP", 2),
         (history, "TOMBSTONE_MS_MIN", 2 * clocks_off_ms + 1000 * _ARRIVES_WITHIN_S),
-        (region_replication, "_SENT_NOTE_INTERVAL_MS", 0),
+        (region_handshakes, "_SENT_NOTE_INTERVAL_MS", 0),
         (region_replication, "_HANDSHAKE_INTERVAL_S", 1.0),
     )
     with ExitStack() as stack, removing_at_most(2):

@@ -1,0 +1,119 @@
+"""Validates the other region of a stream, and records what that region reports about itself."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import IAM_VERSION
+from rucket.model.hlc import physical_ms_of
+from rucket.model.region_messages import PROTOCOL_VERSION
+from rucket.service.geo.stream_notes import SENT_KEY, TARGETS_KEY
+from rucket.service.geo.watermarks import replicated_to_targets
+from rucket.service.region_support import LACKS_IAM_KEY
+from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
+from rucket.state.commands import StreamNote
+from rucket.state.iam.indexing import supports_iam_records
+from rucket.state.rules.stream_rules import stream_note
+
+if TYPE_CHECKING:
+    from rucket.jobs.region_ports import StreamPorts
+    from rucket.model.region_messages import RegionHandshake
+
+_CLOCK_SKEW_NOISE_MS: Final = 100
+_SENT_NOTE_INTERVAL_MS: Final = 10 * 60 * 1000
+
+
+class Handshakes:
+    """Performs the handshakes of one stream.
+
+    Attributes:
+        peer_version: The other region's cluster version.
+        ahead_ms: How far the local clock is ahead of the other region's clock.
+        replicated: The other region's bucket replication progress (`RegionHandshake`).
+    """
+
+    def __init__(self, ports: StreamPorts) -> None:
+        self._ports = ports
+        self._clock = ports.gateway.clock
+        self.peer_version = 0
+        self.ahead_ms = 0
+        self.replicated: dict[str, int] | None = {}
+        self._performed_at_s = -math.inf
+        self._sent_ms = 0
+
+    @property
+    def age_s(self) -> float:
+        """The time since the last successful handshake."""
+        return self._clock.monotonic_s() - self._performed_at_s
+
+    async def perform(self) -> RegionHandshake:
+        """Performs the handshake and validates the identity and state of the other region."""
+        local_name, name = self._ports.gateway.settings.region, self._ports.other.name
+        handshake = await self._ports.tasks.run_blocking(self._ports.other.handshake, local_name)
+        if handshake.protocol_version != PROTOCOL_VERSION:
+            raise RegionRejectedError(
+                f"region {name} uses version {handshake.protocol_version} of the inter-region "
+                f"protocol, but this region uses version {PROTOCOL_VERSION}. Run the same release "
+                "in both regions"
+            )
+        if handshake.region != name:
+            raise RegionRejectedError(
+                f"the address configured for region {name} points to a server in region "
+                f"{handshake.region}. Correct geo.regions"
+            )
+        if not handshake.joined_as:
+            raise RegionRejectedError(
+                f"region {name} has its own data and has not joined the deployment. Run `rucket "
+                "geo join` in that region"
+            )
+        self._performed_at_s = self._clock.monotonic_s()
+        self.replicated = handshake.replicated
+        self.peer_version = handshake.cluster_version
+        ahead_ms = self._clock.wall_ms() - handshake.wall_ms
+        self._ports.observer.clock_differs(name, ahead_ms)
+        # Smaller differences are round-trip noise.
+        if abs(ahead_ms - self.ahead_ms) > _CLOCK_SKEW_NOISE_MS:
+            self.ahead_ms = ahead_ms
+        await self._record_sent(handshake.told)
+        await self._record_iam_support()
+        await self._record_target_progress()
+        return handshake
+
+    async def _record_target_progress(self) -> None:
+        """Records the other region's bucket replication progress, which every gateway needs."""
+        with self._ports.gateway.index.snapshot() as snapshot:
+            recorded = replicated_to_targets(snapshot, self._ports.other.name)
+        if recorded != self.replicated:
+            note = StreamNote(TARGETS_KEY, msgspec.msgpack.encode(self.replicated))
+            await self._ports.commit_notes(note)
+
+    async def _record_iam_support(self) -> None:
+        """Records whether the other region's release is too old to enforce the IAM groups and
+        permissions boundaries that are in use.
+        """
+        # A new cluster has the oldest version only for the moments before it raises the version.
+        is_behind = OLDEST_CLUSTER_VERSION < self.peer_version < IAM_VERSION
+        with self._ports.gateway.index.snapshot() as snapshot:
+            is_behind = is_behind and supports_iam_records(snapshot)
+            is_recorded = stream_note(snapshot, self._ports.stream, LACKS_IAM_KEY) is not None
+        if is_behind != is_recorded:
+            await self._ports.commit_notes(StreamNote(LACKS_IAM_KEY, b"1" if is_behind else None))
+
+    async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
+        """Periodically records the other region's replication progress.
+
+        For each of that region's peers, the record holds the timestamp up to which changes have
+        been replicated.
+
+        See `rucket.service.geo.watermarks`.
+        """
+        if not sent_hlcs or len(sent_hlcs) < len(self._ports.gateway.settings.other_regions):
+            return
+        sent_ms = physical_ms_of(min(sent_hlcs.values()))
+        if sent_ms - self._sent_ms > _SENT_NOTE_INTERVAL_MS:
+            await self._ports.commit_notes(StreamNote(SENT_KEY, msgspec.msgpack.encode(sent_hlcs)))
+            self._sent_ms = sent_ms

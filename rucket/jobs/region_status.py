@@ -1,0 +1,83 @@
+"""The states of a region stream, and the reports that operators see.
+
+::
+
+    FOLLOWING <──> FILLING             The stream is connected and sends changes.
+        │ a request fails    ▲
+        ▼                    │ the stream reconnects
+    UNREACHABLE, REFUSED, WAITING
+"""
+
+from __future__ import annotations
+
+import enum
+import logging
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.service.geo.stream_notes import STATE_KEY, StreamState
+from rucket.state.commands import StreamNote
+
+if TYPE_CHECKING:
+    from rucket.jobs.region_ports import StreamPorts
+    from rucket.model.records import StreamPosition
+
+_logger = logging.getLogger(__name__)
+
+
+@enum.unique
+class Phase(enum.Enum):
+    """The state of a stream. The values are stored, and shown to operators."""
+
+    FOLLOWING = "following"
+    FILLING = "filling"
+    WAITING = "waiting"
+    UNREACHABLE = "unreachable"
+    REFUSED = "refused"
+
+
+_HEALTHY: Final = {
+    Phase.FOLLOWING: "the region is receiving new changes",
+    Phase.FILLING: "the region is receiving a full sync",
+}
+
+
+class StreamStatus:
+    """Logs, exports and stores the state of one stream.
+
+    Attributes:
+        state: The current state, without the number of changes sent.
+        sent_count: The number of changes delivered since the stream began.
+    """
+
+    def __init__(self, ports: StreamPorts) -> None:
+        self._ports = ports
+        self.state = StreamState(Phase.FOLLOWING.value)
+        self.sent_count = 0
+
+    @property
+    def phase(self) -> Phase:
+        """The current phase."""
+        return Phase(self.state.state)
+
+    def enter(self, phase: Phase, reason: str, ahead_ms: int) -> bool:
+        """Changes the state in memory. Returns whether it differs from the previous state."""
+        name = self._ports.other.name
+        if phase is not self.phase:
+            level = logging.INFO if phase in _HEALTHY else logging.WARNING
+            _logger.log(level, "region %s: %s", name, _HEALTHY.get(phase, reason))
+        previous, self.state = self.state, StreamState(phase.value, reason, ahead_ms)
+        self._ports.observer.is_in(name, phase.value)
+        return self.state != previous
+
+    def count_sent(self, change_count: int) -> None:
+        """Counts changes that the other region has received."""
+        self.sent_count += change_count
+        self._ports.observer.sent(self._ports.other.name, change_count)
+
+    async def commit(self, position: StreamPosition | None = None, *notes: StreamNote) -> None:
+        """Stores the state, together with a new position and further notes."""
+        state = msgspec.structs.replace(self.state, sent_count=self.sent_count)
+        note = StreamNote(STATE_KEY, msgspec.msgpack.encode(state))
+        await self._ports.commit_notes(note, *notes, position=position)

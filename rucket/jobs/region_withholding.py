@@ -1,0 +1,80 @@
+"""Withholds the entities that the other region's release does not support, until its upgrade."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import IMPORTS_VERSION
+from rucket.model.imported_ids import is_imported
+from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, WITHHELD_KEY
+from rucket.state.changes import EntityChange, VersionChange
+from rucket.state.commands import StreamNote
+from rucket.state.entity_kinds import KINDS
+from rucket.state.rules.stream_rules import stream_note
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.jobs.region_handshakes import Handshakes
+    from rucket.jobs.region_ports import StreamPorts
+    from rucket.ports.index import Snapshot
+    from rucket.state.changes import Change
+
+
+class Withholding:
+    """Tracks the cluster version at which one stream first withheld entities."""
+
+    def __init__(self, ports: StreamPorts, handshakes: Handshakes) -> None:
+        self._ports = ports
+        self._handshakes = handshakes
+        self._at_version: int | None = None
+
+    def load(self, snapshot: Snapshot) -> None:
+        """Reads the stored record, which another leader may have changed."""
+        note = stream_note(snapshot, self._ports.stream, WITHHELD_KEY)
+        self._at_version = None if note is None else int.from_bytes(note)
+
+    async def filter(self, changes: Sequence[Change]) -> Sequence[Change]:
+        """Filters out the entities that the other region does not support, and durably records that
+        entities were withheld.
+
+        Raises:
+            RegionRejectedError: The other region could not resolve the ID of an imported version.
+        """
+        peer_version = self._handshakes.peer_version
+        if peer_version < IMPORTS_VERSION and any(
+            isinstance(each, VersionChange)
+            and each.version
+            and is_imported(each.version.version_id)
+            for each in changes
+        ):
+            raise RegionRejectedError(
+                f"region {self._ports.other.name} cannot store imported objects. Upgrade that "
+                "region and finalize the upgrade"
+            )
+        supported = [
+            change
+            for change in changes
+            if not isinstance(change, EntityChange)
+            or KINDS[change.key.kind].since_version <= peer_version
+        ]
+        recorded = self._at_version
+        if len(supported) < len(changes) and (recorded is None or recorded > peer_version):
+            note = StreamNote(WITHHELD_KEY, peer_version.to_bytes(2))
+            await self._ports.commit_notes(note)
+            self._at_version = peer_version
+        return supported
+
+    async def start_due_sync(self, now_hlc: int) -> FullSync | None:
+        """Stores and returns a sync of all entities, if some were withheld and the other region has
+        since been upgraded. Call this only while no other full sync is running.
+        """
+        if self._at_version is None or self._at_version >= self._handshakes.peer_version:
+            return None
+        full_sync = FullSync.entities_only(now_hlc)
+        notes = StreamNote(FULL_SYNC_KEY, full_sync.encode()), StreamNote(WITHHELD_KEY, None)
+        await self._ports.commit_notes(*notes)
+        self._at_version = None
+        return full_sync

@@ -52,6 +52,7 @@ TAG_TIMES_VERSION: Final = 6  # A tag change that may start replication has a ti
 DATABASE_VERSION: Final = 6  # A data directory can be bound to a metadata database.
 
 ADMISSION_VERSION: Final = 7  # A region rejects old state that could revive deleted data.
+ARRIVALS_VERSION: Final = 7  # A version records when it arrived under its key.
 CHECKED_REMOVALS_VERSION: Final = 7  # A removal carries the lock state that it saw.
 HOLDS_VERSION: Final = 7  # Regions report their replication progress by key.
 MOVES_VERSION: Final = 7  # A version that was moved between buckets names its source.

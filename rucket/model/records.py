@@ -152,6 +152,22 @@ NULL_VERSION = VersionName(0, b"")
 """S3's ``null`` version, which is written while versioning is disabled or suspended."""
 
 
+class Move(Record, frozen=True):
+    """Links the deletion of a moved or renamed object to the version that replaces the object.
+
+    Attributes:
+        source: the version that was moved.
+        bucket_name, key, version: the replacement.
+        shares_data: whether the replacement has the same stored bytes as the source.
+    """
+
+    source: VersionName
+    bucket_name: str
+    key: str
+    version: VersionName
+    shares_data: bool = True
+
+
 class ObjectMetadata(Record, frozen=True):
     """The metadata of an object version or delete marker.
 
@@ -164,6 +180,10 @@ class ObjectMetadata(Record, frozen=True):
 
     An imported version also has `streams` if its ETag could not be verified. Every copy of the ETag
     keeps that field, so the ETag is never mistaken for an MD5.
+
+    `arrived_hlc` is the time at which this region stored the version under its key, if that is
+    later than `hlc`, and 0 otherwise. Renames, imports and replication set it. It is local to
+    each region. `move` is set only for the delete marker that a move left at its source.
     """
 
     version_id: bytes
@@ -190,6 +210,8 @@ class ObjectMetadata(Record, frozen=True):
     restoration: Restoration | None = None
     history: VersionHistory | None = None
     had_legal_hold: bool = False
+    arrived_hlc: Hlc = 0
+    move: Move | None = None
 
 
 class ObjectSummary(Record, frozen=True, gc=False):
@@ -457,6 +479,7 @@ class Tombstone(Record, frozen=True):
         noted_hlc: the time at which this region learned of the deletion.
         owner_id: the bucket's owner. The tombstone does not apply to another owner's bucket of the
             same name. An empty value matches any owner.
+        move: set if the version was moved or renamed.
     """
 
     hlc: Hlc
@@ -464,6 +487,7 @@ class Tombstone(Record, frozen=True):
     seen: dict[str, Hlc] = {}
     noted_hlc: Hlc = 0
     owner_id: str = ""
+    move: Move | None = None
 
 
 class Conflict(Record, frozen=True):

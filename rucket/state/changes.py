@@ -39,6 +39,7 @@ from rucket.state.commands import (
 )
 from rucket.state.expirations import marker_name
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
+from rucket.state.moves import move_of_rename
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, find_register
 from rucket.state.rows import OBJECT, find_object_with_content, prefix_end, versions_prefix
@@ -48,7 +49,7 @@ from rucket.state.tombstones import find_conflict, find_tombstone
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
-    from rucket.model.records import BucketState, Record, Tombstone, VersionHistory
+    from rucket.model.records import BucketState, Move, Record, Tombstone, VersionHistory
     from rucket.ports.index import Snapshot
     from rucket.state.commands import Command
     from rucket.state.object_versions import Version
@@ -65,7 +66,10 @@ class VersionChange(msgspec.Struct, frozen=True):
 
     Attributes:
         version: The version, or None for the version that was modified at `changed_hlc`.
-        former_names: The keys and versions that the object had before it was renamed.
+        former_names: The keys and versions that the object had before it was renamed or moved
+            (`rucket.state.moves`).
+        is_rename: Whether the same command removed the version under its former name.
+        move: Set if the version is the delete marker that completes a move.
     """
 
     bucket_id: int
@@ -74,15 +78,23 @@ class VersionChange(msgspec.Struct, frozen=True):
     version: VersionName | None
     changed_hlc: int = 0
     former_names: tuple[tuple[str, VersionName], ...] = ()
+    is_rename: bool = False
+    move: Move | None = None
 
 
 class RemovalChange(msgspec.Struct, frozen=True):
-    """A version was permanently deleted."""
+    """A version was permanently deleted.
+
+    Attributes:
+        move: Set if the log shows that the deletion completes a move or a rename. The deletion must
+            not reach another region before the replacement (`rucket.service.geo.moves`).
+    """
 
     bucket_id: int
     bucket_name: str
     key: str
     version: VersionName = NULL_VERSION
+    move: Move | None = None
 
 
 class BucketChange(msgspec.Struct, frozen=True):
@@ -130,18 +142,20 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
     if not properties_of(command).reaches_regions:
         return ()
     match command:
+        case PutObject(moved_from=name) if name is not None:
+            return (msgspec.structs.replace(_version_created(command, hlc), former_names=(name,)),)
         case PutObject() | CompleteMultipartUpload():
             return (_version_created(command, hlc),)
         case DeleteObject():
+            location = command.bucket_id, command.bucket_name, command.key
             if command.versioning and command.version is None:
-                marker = marker_name(command, hlc)
-                return (VersionChange(command.bucket_id, command.bucket_name, command.key, marker),)
-            version = command.version or NULL_VERSION
-            return (RemovalChange(command.bucket_id, command.bucket_name, command.key, version),)
+                return (VersionChange(*location, marker_name(command, hlc), move=command.move),)
+            return (RemovalChange(*location, command.version or NULL_VERSION, command.move),)
         case RenameObject():
-            removed = RemovalChange(command.bucket_id, command.bucket_name, command.source_key)
+            location = command.bucket_id, command.bucket_name, command.source_key
+            removed = RemovalChange(*location, move=move_of_rename(command, hlc))
             created, names = _version_created(command, hlc), ((command.source_key, command.source),)
-            return msgspec.structs.replace(created, former_names=names), removed
+            return msgspec.structs.replace(created, former_names=names, is_rename=True), removed
         case ChangeObject():
             location = command.bucket_id, command.bucket_name, command.key
             has_version_id = command.version not in (None, NULL_VERSION)

@@ -38,6 +38,7 @@ from rucket.model.records import (
     Extent,
     Hlc,
     Id,
+    Move,
     MultipartUpload,
     NodeState,
     ObjectMetadata,
@@ -163,6 +164,9 @@ class PutObject(Record, frozen=True, tag=3):
 
     If `authorization_epoch` is not 0, the command is rejected unless that epoch is still current
     (`rucket.state.authorization_epoch`). The field requires cluster version 5.
+
+    `moved_from` is the former name of a moved object that keeps its stored bytes
+    (`rucket.state.moves`). The field requires cluster version 7.
     """
 
     commit_id: Id
@@ -178,6 +182,7 @@ class PutObject(Record, frozen=True, tag=3):
     region: str = ""
     blobs_begun_hlc: int = 0
     authorization_epoch: int = 0
+    moved_from: tuple[str, VersionName] | None = None
 
 
 class DeleteObject(Record, frozen=True, tag=4):
@@ -192,7 +197,8 @@ class DeleteObject(Record, frozen=True, tag=4):
     permanently deleted. A retention period expires only when both this time and the HLC timestamp
     are past its end, because the HLC stays ahead after a clock error.
 
-    `expiration` is set by the lifecycle job, and requires cluster version 6.
+    `expiration` is set by the lifecycle job, and requires cluster version 6. `move` is set if the
+    deletion completes a move, and requires cluster version 7.
     """
 
     commit_id: Id
@@ -207,6 +213,7 @@ class DeleteObject(Record, frozen=True, tag=4):
     asked_at_ms: int = 0
     region: str = ""
     expiration: Expiration | None = None
+    move: Move | None = None
 
 
 class CreateMultipartUpload(Record, frozen=True, tag=5):

@@ -55,7 +55,7 @@ class Removal:
     """
 
     def __init__(self, hlc: int, transaction: Transaction, limit: int) -> None:
-        self._hlc = hlc
+        self.hlc = hlc
         self._transaction = transaction
         self._limit = limit
         self._remaining_budget = limit
@@ -70,12 +70,12 @@ class Removal:
             self._remaining_budget -= 1
             return
         if len(extents) <= max(1, self._limit // _CONTENTS_PER_LIMIT):
-            release(content, self._hlc, self._transaction)
+            release(content, self.hlc, self._transaction)
             self._remaining_budget -= len(extents)
             return
         for number, start in enumerate(range(0, len(extents), _EXTENTS_PER_ROW)):
             chunk = Content(extents=extents[start : start + _EXTENTS_PER_ROW])
-            key = deferred_content_key(self._hlc, row_id, number)
+            key = deferred_content_key(self.hlc, row_id, number)
             self._transaction.put(Table.LEFTOVERS, key, CONTENT.encode(chunk))
             self._remaining_budget -= 1
 
@@ -130,6 +130,6 @@ class Removal:
                 )
             else:
                 content = CONTENT.decode(value)
-                release(content, self._hlc, self._transaction)
+                release(content, self.hlc, self._transaction)
                 self._remaining_budget -= len(content.extents)
         return found

@@ -19,9 +19,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.feature_versions import ARRIVALS_VERSION, MOVES_VERSION
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
 from rucket.state.causality import is_newer
+from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import (
     CONTENT,
     OBJECT,
@@ -145,6 +147,7 @@ def insert_version(
     The caller must have acquired references to the blobs. If the new version is a null version, the
     key must not already have one.
     """
+    new = _with_arrival(transaction, new, removal.hlc)
     add_alias(transaction, bucket_id, key, new[0])
     newest = newest_version(transaction, bucket_id, key, statistics)
     if newest is None or is_newer(new[0], newest[0]):
@@ -175,8 +178,23 @@ def rename_current(
     if replaced is not None:
         removal.release_content(replaced[1], replaced[0].version_id)
         counts.remove_current(replaced[0])
+    renamed = _with_arrival(transaction, renamed, removal.hlc)
     _put_current(transaction, bucket_id, keys[1], renamed, counts)
     counts.write()
+
+
+def arrival_hlc(metadata: ObjectMetadata) -> int:
+    """Returns the timestamp of the local log entry that stored a version under its key."""
+    return metadata.arrived_hlc or metadata.hlc
+
+
+def _with_arrival(snapshot: Snapshot, version: Version, hlc: int) -> Version:
+    """Records the arrival of a version that was written earlier, or under another key."""
+    metadata, content = version
+    stored_version = cluster_version(snapshot)
+    move = metadata.move if stored_version >= MOVES_VERSION else None
+    arrived_hlc = hlc if stored_version >= ARRIVALS_VERSION and hlc != metadata.hlc else 0
+    return msgspec.structs.replace(metadata, arrived_hlc=arrived_hlc, move=move), content
 
 
 def remove_version(

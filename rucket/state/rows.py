@@ -210,9 +210,26 @@ class _StatisticsCodec(Codec[BucketStatistics]):
         return self._prefix + _encoder.encode(msgspec.structs.astuple(record)[:end])
 
 
+class _ObjectCodec(Codec[ObjectMetadata]):
+    """A codec for versions that omits the fields of cluster version 7 while they are unused.
+
+    Like `_StatisticsCodec`, it is faster than `ExtensibleCodec`.
+    """
+
+    _BASE_FIELD_COUNT = ObjectMetadata.__struct_fields__.index("arrived_hlc")
+
+    @override
+    def encode(self, record: ObjectMetadata) -> bytes:
+        values = msgspec.structs.astuple(record)
+        is_extended = any(values[self._BASE_FIELD_COUNT :])
+        return self._prefix + _encoder.encode(
+            values if is_extended else values[: self._BASE_FIELD_COUNT]
+        )
+
+
 BUCKET = Codec(BucketInfo)
 STATISTICS = _StatisticsCodec(BucketStatistics)
-OBJECT = Codec(ObjectMetadata)
+OBJECT = _ObjectCodec(ObjectMetadata)
 OBJECT_SUMMARY = Codec(ObjectSummary)
 """Decodes an object summary from a row written by `OBJECT`."""
 
@@ -225,7 +242,7 @@ ACCESS_KEY = ExtensibleCodec(AccessKey, 5)
 REGION_NODE = ExtensibleCodec(ClusterNode, 6)
 AGREED_PLACEMENT = Codec(AgreedPlacement)
 STREAM_POSITION = Codec(StreamPosition)
-TOMBSTONE = Codec(Tombstone)
+TOMBSTONE = ExtensibleCodec(Tombstone, 5)
 CONFLICT = Codec(Conflict)
 REGISTER = Codec(Register)
 

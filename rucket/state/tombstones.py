@@ -15,7 +15,9 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from rucket.model.feature_versions import FOREIGN_TOMBSTONES_VERSION
+import msgspec
+
+from rucket.model.feature_versions import FOREIGN_TOMBSTONES_VERSION, MOVES_VERSION
 from rucket.model.records import NULL_VERSION, Conflict, VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -84,6 +86,8 @@ def put_tombstone(
     transaction: Transaction, bucket_name: str, key: str, version: VersionName, tombstone: Tombstone
 ) -> None:
     """Writes a tombstone."""
+    if tombstone.move is not None and cluster_version(transaction) < MOVES_VERSION:
+        tombstone = msgspec.structs.replace(tombstone, move=None)
     row_key = history_key(bucket_name, key, version)
     transaction.put(Table.TOMBSTONES, row_key, TOMBSTONE.encode(tombstone))
 

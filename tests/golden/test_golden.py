@@ -194,7 +194,7 @@ def test_outcomes_of_then_read_as_they_were() -> None:
 def test_a_field_added_later_is_skipped_and_one_left_out_has_its_default() -> None:
     """So that old and new can read each other within a format_version."""
 
-    fields = msgspec.msgpack.decode((_DIRECTORY / "row-object.v1").read_bytes()[1:])
+    fields = msgspec.msgpack.decode(msgspec.msgpack.encode(METADATA))
     longer = b"\x01" + msgspec.msgpack.encode([*fields, "a field of the future"])
     shorter = b"\x01" + msgspec.msgpack.encode(fields[:9])
 

@@ -1,4 +1,4 @@
-"""Replicates a rename with the data that the receiving region already has.
+"""Replicates a rename or a move with the data that the receiving region already has.
 
 A rename is sent as a new version and a tombstone. If the tombstone took effect before the new
 version's data arrived, the receiver would lose its replica, which may be the only readable one. The
@@ -16,7 +16,7 @@ from rucket.model.region_messages import SentVersion
 from rucket.state.causality import had_seen
 from rucket.state.changes import VersionChange
 from rucket.state.commands import MergeVersion
-from rucket.state.object_versions import find_version
+from rucket.state.moves import find_former_version
 from rucket.state.rows import find_bucket, find_object
 from rucket.state.rules.bucket_revival import in_bucket
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
@@ -37,7 +37,7 @@ def combine_renames(changes: Iterable[Change]) -> list[Change]:
     combined: list[Change] = []
     renames: dict[tuple[str, VersionName | None], tuple[int, VersionChange]] = {}
     for change in changes:
-        if not isinstance(change, VersionChange) or not change.former_names:
+        if not isinstance(change, VersionChange) or not change.is_rename:
             combined.append(change)
         elif (earlier := renames.pop(change.former_names[0], None)) is None:
             renames[change.key, change.version] = len(combined), change
@@ -79,10 +79,14 @@ def find_local_rename(snapshot: Snapshot, batch: Batch, sent: SentVersion) -> Lo
     location = bucket.bucket_id, bucket.name, sent.key
     if merge_need_of(snapshot, location, sent.metadata) is not MergeNeed.ALL:
         return None
-    for key, name in sent.former_names:
-        if (found := find_version(snapshot, bucket.bucket_id, key, name)) is None:
+    if not sent.metadata.is_null_version and not bucket.versioning:
+        return None  # The bucket's state is merged after the renames.
+    for name in sent.former_names:
+        if (found := find_former_version(snapshot, bucket.name, name)) is None:
             continue
-        source, content = found
+        source_location, (source, content) = found
+        if (source.etag, source.size_bytes) != (sent.metadata.etag, sent.metadata.size_bytes):
+            continue
         metadata = msgspec.structs.replace(
             sent.metadata,
             encryption=source.encryption,
@@ -96,9 +100,8 @@ def find_local_rename(snapshot: Snapshot, batch: Batch, sent: SentVersion) -> Lo
         )
         replaced = find_object(snapshot, bucket.bucket_id, sent.key)
         has_conflict = replaced is not None and not had_seen(metadata, replaced)
-        return LocalRename(
-            sent, (bucket.name, key), in_bucket(command, bucket.bucket_id), has_conflict
-        )
+        command = in_bucket(command, bucket.bucket_id)
+        return LocalRename(sent, source_location, command, has_conflict)
     return None
 
 

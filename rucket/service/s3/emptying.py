@@ -21,7 +21,12 @@ from rucket.service.node_versions import require_version
 from rucket.service.s3.objects import Deletion, delete_objects
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.commands import DeleteCondition
-from rucket.state.object_versions import VERSIONING_SUSPENDED, has_other_null_version, name_of
+from rucket.state.object_versions import (
+    VERSIONING_SUSPENDED,
+    arrival_hlc,
+    has_other_null_version,
+    name_of,
+)
 from rucket.state.revisions import revision_condition
 
 if TYPE_CHECKING:
@@ -41,8 +46,8 @@ class EmptyingStep(NamedTuple):
     Attributes:
         outcomes: Pairs of an entry and the error that prevented its deletion. The error is None if
             the entry was deleted.
-        kept_count: The number of entries that were kept, either because they were written after the
-            job began or because they are delete markers that still hide a version.
+        kept_count: The number of entries that were kept, either because they arrived after the job
+            began or because they are delete markers that still hide a version.
         next_cursor: The position of the next step, or None at the end.
     """
 
@@ -68,7 +73,7 @@ async def empty_step(
     outcomes: list[tuple[ListedVersion, S3Error | None]] = []
     allowed: list[tuple[ListedVersion, Deletion]] = []
     for number, entry in enumerate(entries, 1):
-        if entry.metadata.hlc > cursor.as_of:
+        if arrival_hlc(entry.metadata) > cursor.as_of:
             kept_count += 1
             continue
         try:

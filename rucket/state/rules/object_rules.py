@@ -36,6 +36,7 @@ from rucket.state.causality import (
 from rucket.state.cluster_version import cluster_version
 from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
 from rucket.state.import_access import IMPORT_RUNNING
+from rucket.state.moves import move_of_rename
 from rucket.state.object_lock import lock_clock_ms, removal_refusal, retention_refusal
 from rucket.state.object_versions import (
     VERSIONING_ENABLED,
@@ -54,7 +55,7 @@ from rucket.state.rows import find_bucket, find_object_with_content, find_statis
 from rucket.state.tombstones import put_tombstone
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketStatistics, VersionName
+    from rucket.model.records import BucketStatistics, Move, VersionName
     from rucket.ports.index import Transaction
     from rucket.state.commands import (
         ChangeObject,
@@ -141,7 +142,7 @@ def new_version(
     """Completes the gateway's object metadata with the fields that only `apply` knows."""
     is_null = statistics.versioning != VERSIONING_ENABLED
     return msgspec.structs.replace(
-        metadata, version_id=version_id, hlc=hlc, is_null_version=is_null
+        metadata, version_id=version_id, hlc=hlc, is_null_version=is_null, arrived_hlc=0
     )
 
 
@@ -211,6 +212,7 @@ def delete_object(
         metadata,
         transaction,
         is_expiration=is_expiration,
+        move=command.move,
     )
     if not statistics.versioning:
         return Committed(hlc, existed=True)
@@ -231,13 +233,15 @@ def _record_removal(
     transaction: Transaction,
     *,
     is_expiration: bool = False,
+    move: Move | None = None,
 ) -> None:
     """Writes a tombstone if the deletion must be replicated to other regions."""
     if region:
         version = NULL_VERSION if removed.is_null_version else name_of(removed)
         bucket = find_bucket(transaction, location[0])
         owner_id = "" if bucket is None else bucket.owner_id
-        tombstone = Tombstone(hlc, region, version_vector_for_write(region, removed), hlc, owner_id)
+        seen = version_vector_for_write(region, removed)
+        tombstone = Tombstone(hlc, region, seen, hlc, owner_id, move=move)
         if is_expiration and removed.is_null_version:
             # This tombstone deletes every null version up to its timestamp. See `deletion_hlc`.
             seen = {**tombstone.seen, region: hlc}
@@ -271,7 +275,7 @@ def _add_delete_marker(
     marker = add_causal_history(command, marker, current, statistics, transaction)
     if marker.hlc != hlc:
         marker = with_change_timestamps(marker, [EXPIRED], hlc)
-    new = marker, Content()
+    new = msgspec.structs.replace(marker, move=command.move), Content()
     put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
     return Committed(
         hlc,
@@ -406,7 +410,8 @@ def rename_object(
             command.region, metadata, None if replaced is None else replaced[0]
         )
         location = command.bucket_name, command.source_key
-        _record_removal(command.region, hlc, location, source[0], transaction)
+        move = move_of_rename(command, hlc)
+        _record_removal(command.region, hlc, location, source[0], transaction, move=move)
     rename_current(
         transaction,
         bucket_id,

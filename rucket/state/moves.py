@@ -1,0 +1,47 @@
+"""Links the two halves of a move or rename, so that regions can apply them in order. No I/O.
+
+The new version lists its *former name*, so that a region can reuse the data that it already has.
+A former name is a key and a version. For a move between buckets, the key is ``BUCKET/KEY``. An
+earlier release finds no version under that name, and requests the data instead.
+
+The tombstone or delete marker at the source holds a `Move`, which names the new version.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.records import Move, VersionName
+from rucket.state.object_versions import find_version
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
+    from rucket.state.commands import RenameObject
+    from rucket.state.object_versions import Version
+
+FormerName = tuple[str, VersionName]
+
+
+def former_name(bucket_name: str, key: str, version: VersionName, new_bucket: str) -> FormerName:
+    """Returns the former name of a version that has moved into `new_bucket`."""
+    return key if bucket_name == new_bucket else f"{bucket_name}/{key}", version
+
+
+def find_former_version(
+    snapshot: Snapshot, new_bucket: str, name: FormerName
+) -> tuple[tuple[str, str], Version] | None:
+    """Returns the bucket name and key that a former name refers to, and the version there."""
+    path, version = name
+    other_bucket, _, other_key = path.partition("/")
+    for bucket_name, key in ((new_bucket, path), (other_bucket, other_key)):
+        bucket = find_bucket(snapshot, bucket_name) if key else None
+        if bucket is not None and (found := find_version(snapshot, bucket.bucket_id, key, version)):
+            return (bucket_name, key), found
+    return None
+
+
+def move_of_rename(command: RenameObject, hlc: int) -> Move:
+    """Returns the link for a rename that took effect at `hlc` in a replicating region."""
+    version = VersionName(hlc, command.commit_id)
+    return Move(command.source, command.bucket_name, command.key, version)

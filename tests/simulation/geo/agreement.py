@@ -65,7 +65,7 @@ def shown(gateway: ServiceContext) -> dict[str, Any]:
 
 def _as_elsewhere(metadata: ObjectMetadata) -> ObjectMetadata:
     """A version without what is each region's own."""
-    return msgspec.structs.replace(metadata, placement_group=0)
+    return msgspec.structs.replace(metadata, placement_group=0, arrived_hlc=0)
 
 
 def _digest(blobs: Blobs, content: Content) -> str:

@@ -77,7 +77,10 @@ class SiteBucket:
 
     async def versions(self):
         page = await list_versions(self.site.gateway, VersionQuery(self.info.bucket_id))
-        return [structs.replace(each.metadata, placement_group=0) for each in page.entries]
+        return [
+            structs.replace(each.metadata, placement_group=0, arrived_hlc=0)
+            for each in page.entries
+        ]
 
     def message(self, version):
         return self.site.batch_of([VersionChange(self.info.bucket_id, "bucket", "key", version)])

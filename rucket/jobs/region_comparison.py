@@ -186,6 +186,8 @@ class RegionComparison:
             is_valid = report is not None and report.receiver_incarnation == pair.incarnation
             inbound = report if is_valid else pair.inbound
             await self._update(peer_incarnation=incarnation, inbound=inbound)
+            if inbound is not None and inbound.is_clean and status.horizon is not None:
+                await notes.extend_horizon(self._context, status.horizon)
         self._peer, self._polled_at_s = status, self._clock.monotonic_s()
         return status
 

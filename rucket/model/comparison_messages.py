@@ -141,12 +141,25 @@ class Offer(Record, frozen=True, tag=3):
     horizon_hlc: Hlc
 
 
+class Horizon(Record, frozen=True):
+    """The extent of the tombstones that a region has purged.
+
+    Attributes:
+        hlc: the time of the newest purged deletion, or 0 if nothing was purged.
+        regions: the regions whose data the purged tombstones may have covered.
+    """
+
+    hlc: Hlc = 0
+    regions: tuple[str, ...] = ()
+
+
 class PeerStatus(Record, frozen=True, tag=1):
     """A region's side of the comparison with the requester.
 
     Attributes:
         report_hlc: the `sender_hlc` of the region's last report, or 0 if there is none.
         report: that report, unless the requester already has it.
+        horizon: the region's purge horizon. This is None if the region's release omits it.
     """
 
     applied_number: int
@@ -154,6 +167,7 @@ class PeerStatus(Record, frozen=True, tag=1):
     trigger: Trigger
     report_hlc: Hlc
     report: PassReport | None
+    horizon: Horizon | None = None
 
 
 class RangeReply(Record, frozen=True, tag=2):

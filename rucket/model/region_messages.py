@@ -129,6 +129,9 @@ class SentVersion(Record, frozen=True, tag=1):
         winner: the version that won the conflict, if this version lost a conflict and is hidden.
         former_names: the keys and versions under which the receiver may have the same data,
             because the object was renamed.
+        is_kept: whether an operator has decided to keep this undecided version.
+        origin: the name under which the sender's data was replicated before the sender was
+            restored or renamed, if it was.
     """
 
     bucket: int
@@ -139,6 +142,8 @@ class SentVersion(Record, frozen=True, tag=1):
     data_key: SentKey | None = None
     winner: VersionName | None = None
     former_names: tuple[tuple[str, VersionName], ...] = ()
+    is_kept: bool = False
+    origin: str = ""
 
 
 class SentRemoval(Record, frozen=True, tag=2):
@@ -241,7 +246,11 @@ class Result(enum.IntEnum):
     """
 
     GONE = 5
-    """The change is obsolete, because the receiver has deleted or replaced the version."""
+    """The change is obsolete, because the receiver has deleted or replaced the version.
+
+    The receiver also reports this for a version that it may have deleted before its purge horizon.
+    The sender keeps that version, and the comparison reports it as undecided.
+    """
 
 
 class BatchResponse(Record, frozen=True):

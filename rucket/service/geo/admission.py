@@ -1,14 +1,42 @@
-"""Decides what this region accepts from other regions."""
+"""Decides what this region accepts from other regions.
+
+::
+
+    request ──> `admit_sender` ──> route ──┐
+    response to a pull ────────────────────┴──> `admit_changes` ──> merge
+
+The receiver decides, because it cannot know how old the sender's state is. The sender may have
+been restored from a backup or a disk snapshot, or may have been removed for a long time. Such a
+region still has versions whose tombstones this region has purged, and it restores the buckets that
+hold them. Neither is merged. The sender keeps both, and the comparison reports the versions as
+undecided. `rucket.service.geo.comparison.notes` stores the purge horizon.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
 
 from rucket.model.errors import RegionRejectedError
+from rucket.model.imported_ids import written_hlc
+from rucket.model.records import NULL_VERSION
+from rucket.model.region_messages import Result, SentVersion
+from rucket.service.geo.comparison.notes import latest_trigger, recorded_horizon
+from rucket.service.geo.comparison.resolutions import gap_of, resolution_for
+from rucket.state.causality import is_newer
+from rucket.state.expirations import EXPIRED
+from rucket.state.object_versions import find_version, name_of
+from rucket.state.registers import RegisterKind, find_register
+from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.tombstones import find_tombstone
 
 if TYPE_CHECKING:
-    from rucket.service.context import ServiceContext
+    from rucket.model.records import BucketState
+    from rucket.model.region_messages import Batch, BatchResponse
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext, ServiceSettings
 
 
 def admit_sender(context: ServiceContext, sender: str, *, needs_join: bool) -> None:
@@ -33,3 +61,119 @@ def admit_sender(context: ServiceContext, sender: str, *, needs_join: bool) -> N
         raise RegionRejectedError(
             f"region {local} has not joined the other regions. Run `rucket geo join` in that region"
         )
+
+
+class Admitted(NamedTuple):
+    """The part of a batch that may be merged.
+
+    Attributes:
+        withheld: The indexes of the changes that were removed from the original batch.
+    """
+
+    batch: Batch
+    withheld: frozenset[int] = frozenset()
+
+    def complete(self, response: BatchResponse) -> BatchResponse:
+        """Turns the response to `batch` into the response to the original batch."""
+        if not self.withheld:
+            return response
+        merged, count = iter(response.results), len(response.results) + len(self.withheld)
+        results = tuple(Result.GONE if i in self.withheld else next(merged) for i in range(count))
+        return msgspec.structs.replace(response, results=results)
+
+
+def admit_changes(
+    snapshot: Snapshot, settings: ServiceSettings, batch: Batch, now_ms: int
+) -> Admitted:
+    """Removes from a batch everything that could undo a deletion from before the horizon."""
+    admission = Admission(snapshot, settings, batch.region)
+    withheld = frozenset(
+        index
+        for index, change in enumerate(batch.changes)
+        if isinstance(change, SentVersion)
+        and admission.may_have_deleted(batch.buckets[change.bucket], change)
+        and not _is_kept(snapshot, batch.buckets[change.bucket].name, change, now_ms)
+    )
+    buckets = tuple(
+        _before_revival(snapshot, each) if admission.is_revival(each) else each
+        for each in batch.buckets
+    )
+    changes = tuple(each for index, each in enumerate(batch.changes) if index not in withheld)
+    return Admitted(msgspec.structs.replace(batch, buckets=buckets, changes=changes), withheld)
+
+
+class Admission:
+    """Checks the rows from one sender against this region's purge horizon."""
+
+    def __init__(self, snapshot: Snapshot, settings: ServiceSettings, sender: str) -> None:
+        self._snapshot = snapshot
+        self._sender = sender
+        self._horizon = recorded_horizon(snapshot, settings)
+
+    def is_old(self, sent: SentVersion) -> bool:
+        """Returns whether a purged tombstone may have covered a version."""
+        metadata = sent.metadata
+        # The marker of an expiration is backdated.
+        marked_hlc = 0 if metadata.history is None else metadata.history.changed.get(EXPIRED, 0)
+        if max(written_hlc(metadata), marked_hlc) > self._horizon.hlc:
+            return False
+        # The home region proves nothing, because a server without peers has a region name too.
+        return self._sender in self._horizon.regions or sent.origin in self._horizon.regions
+
+    def may_have_deleted(self, state: BucketState, sent: SentVersion) -> bool:
+        """Returns whether a version is old, and no row here proves that it is live or deleted."""
+        if not self.is_old(sent):
+            return False
+        snapshot, new = self._snapshot, sent.metadata
+        name = NULL_VERSION if new.is_null_version else name_of(new)
+        bucket = find_bucket(snapshot, state.name)
+        if bucket is not None:
+            if state.bucket is None or bucket.owner_id != state.bucket.owner_id:
+                return True
+            # Deleting a null version would also have removed an older null version.
+            found = find_version(snapshot, bucket.bucket_id, sent.key, name)
+            if found is not None:
+                return is_newer(found[0], new)
+        tombstone = find_tombstone(snapshot, state.name, sent.key, name)
+        return tombstone is None or tombstone.hlc < new.hlc
+
+    def is_revival(self, state: BucketState) -> bool:
+        """Returns whether the sender may have restored a deleted bucket for deleted versions."""
+        theirs = state.bucket
+        if theirs is None or theirs.created_hlc > self._horizon.hlc:
+            return False
+        ours = find_bucket(self._snapshot, state.name)
+        if ours is not None and ours.owner_id == theirs.owner_id:
+            return False
+        return theirs.created_hlc <= _deleted_hlc(self._snapshot, state) < state.hlc
+
+
+def _is_kept(snapshot: Snapshot, bucket_name: str, sent: SentVersion, now_ms: int) -> bool:
+    """Returns whether an operator has decided to keep a version.
+
+    Earlier releases do not mark such versions, so a decision that was made here counts too.
+    """
+    if sent.is_kept:
+        return True
+    decision = latest_trigger(snapshot).resolution
+    if decision is None or not decision.keeps or now_ms >= decision.expires_ms:
+        return False
+    return resolution_for(gap_of(bucket_name, sent), [decision]) is not None
+
+
+def _deleted_hlc(snapshot: Snapshot, state: BucketState) -> int:
+    """Returns when this region last knew a remote bucket to be deleted, or 0."""
+    assert state.bucket is not None, "the bucket exists in the sending region"
+    removal = find_register(snapshot, RegisterKind.REMOVAL, state.name, state.bucket.owner_id)
+    return 0 if removal is None else removal.hlc
+
+
+def _before_revival(snapshot: Snapshot, state: BucketState) -> BucketState:
+    """Dates a restored bucket back to its deletion, so that only a live version restores it here.
+
+    The settings that the sender carried over keep the bucket's timestamp, which identifies them
+    (`rucket.state.last_access_settings`).
+    """
+    hlc = _deleted_hlc(snapshot, state)
+    changed = {name: hlc if each == state.hlc else each for name, each in state.changed.items()}
+    return msgspec.structs.replace(state, hlc=hlc, changed=changed)

@@ -1,5 +1,7 @@
 """Receives changes from another region, which `rucket.state.rules.version_merging` then merges.
 
+Every batch first passes `rucket.service.geo.admission`, whichever way it arrived.
+
 A batch is applied in this order: deletions, buckets, users and access keys, entities, and finally
 versions, which are merged concurrently. Deletions come first, because a bucket that was deleted in
 another region is kept here unless it is empty. A bucket that was deleted here is restored only
@@ -40,6 +42,7 @@ from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
+from rucket.service.geo.admission import admit_changes
 from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
@@ -112,6 +115,13 @@ class IncomingChanges:
             RegionRejectedError: The batch cannot be accepted. The message explains the remedy.
             OperatingError: A local failure occurred, such as a full disk.
         """
+        context = self._context
+        admitted = await context.index.look_up(
+            admit_changes, context.settings, batch, context.clock.wall_ms()
+        )
+        return admitted.complete(await self._apply_admitted(admitted.batch))
+
+    async def _apply_admitted(self, batch: Batch) -> BatchResponse:
         if batch.told is not None:
             name = RECEIVED_PREFIX + batch.region
             if batch.told_after is not None:

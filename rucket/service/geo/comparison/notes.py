@@ -6,16 +6,22 @@
                                      "loss"          when a region was last removed or emptied
                                      "baseline"      the horizon that earlier releases left
                                      "purged"        the newest tombstone purged since then
+                                     "members"       the regions to which "purged" applies
                                      "peer/" name    PairState
                                      "returned"      see `rucket.state.returned_versions`
+
+Only the tombstones of versions are purged. The records of deleted buckets, users, access keys and
+entities are kept forever. A purged tombstone can only have covered data from a region that
+belonged to the deployment at the time, so the horizon also lists those regions. The old data of a
+region that joins later is therefore not mistaken for deleted data.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.comparison_messages import PassReport, Trigger
-from rucket.model.feature_versions import RECORDED_PURGES_VERSION
+from rucket.model.comparison_messages import Horizon, PassReport, Trigger
+from rucket.model.feature_versions import ADMISSION_VERSION, RECORDED_PURGES_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import Hlc, Record
 from rucket.service.commits import committed, new_commit_id
@@ -31,16 +37,18 @@ if TYPE_CHECKING:
 
     from rucket.model.comparison_messages import Resolution
     from rucket.ports.index import Snapshot
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import ServiceContext, ServiceSettings
 
 STREAM: Final = "comparison"
 
 _TRIGGER_KEY: Final = b"trigger"
 _LOSS_KEY: Final = b"loss"
-_BASELINE_KEY: Final = b"baseline"
-_PURGED_KEY: Final = b"purged"
 _PEER_PREFIX: Final = b"peer/"
 _PEERS_MAX: Final = 1000
+_BASELINE_KEY: Final = b"baseline"
+_PURGED_KEY: Final = b"purged"
+_MEMBERS_KEY: Final = b"members"
+_NAMES: Final = Codec(tuple[str, ...])
 
 _UNRECORDED_PURGE_AGE_MS: Final = 24 * 60 * 60 * 1000
 """The age at which earlier releases purge a tombstone, without recording that they did."""
@@ -210,39 +218,92 @@ def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     return min((state.compared_hlc for state in states), default=0)
 
 
+def recorded_horizon(snapshot: Snapshot, settings: ServiceSettings) -> Horizon:
+    """Returns the horizon of the purges that are known to have happened."""
+    if not (purged_hlc := _timestamp(snapshot, _PURGED_KEY)):
+        return Horizon()
+    note = stream_note(snapshot, STREAM, _MEMBERS_KEY)
+    members = _inferred_members(snapshot, settings) if note is None else _NAMES.decode(note)
+    return Horizon(purged_hlc, members)
+
+
+def baseline_hlc(snapshot: Snapshot, now_ms: int) -> int:
+    """Returns the timestamp up to which an earlier release may have purged tombstones."""
+    if (baseline := _timestamp(snapshot, _BASELINE_KEY)) is not None:
+        return baseline
+    if next_bucket_id(snapshot) == 1:
+        return 0  # The region has never had a bucket.
+    return max(0, now_ms - _UNRECORDED_PURGE_AGE_MS) << LOGICAL_BITS
+
+
 def purge_horizon(snapshot: Snapshot, now_ms: int) -> int:
     """Returns the timestamp up to which this region may have purged tombstones.
 
     If a newer version is absent and has no tombstone, this region has never deleted that version.
     """
-    baseline = _timestamp(snapshot, _BASELINE_KEY)
-    if baseline is None:
-        baseline = _unrecorded_horizon(snapshot, now_ms)
-    return max(baseline, _timestamp(snapshot, _PURGED_KEY) or 0)
+    return max(baseline_hlc(snapshot, now_ms), _timestamp(snapshot, _PURGED_KEY) or 0)
 
 
 async def record_baseline(context: ServiceContext) -> None:
-    """Fixes the horizon of earlier releases, once no such release can run in this region again."""
+    """Records what earlier releases left unrecorded, once they can no longer run in this region."""
+    notes = []
     with context.index.snapshot() as snapshot:
         is_recorded = _timestamp(snapshot, _BASELINE_KEY) is not None
-        if is_recorded or cluster_version(snapshot) < RECORDED_PURGES_VERSION:
-            return
-        horizon = _unrecorded_horizon(snapshot, context.clock.wall_ms())
-    await commit_notes(context, StreamNote(_BASELINE_KEY, _TIMESTAMP.encode(horizon)))
+        if not is_recorded and cluster_version(snapshot) >= RECORDED_PURGES_VERSION:
+            baseline = baseline_hlc(snapshot, context.clock.wall_ms())
+            notes.append(StreamNote(_BASELINE_KEY, _TIMESTAMP.encode(baseline)))
+    if notes:
+        await commit_notes(context, *notes)
+    await extend_horizon(context, Horizon())
 
 
 async def record_purge(context: ServiceContext, hlc: int) -> None:
     """Advances the horizon. Call this before purging a tombstone with the timestamp `hlc`."""
+    settings = context.settings
+    members = settings.region, *settings.other_regions, *context.index.read(pair_states)
+    await _store(context, Horizon(hlc, members))
+
+
+async def extend_horizon(context: ServiceContext, horizon: Horizon) -> None:
+    """Adopts the horizon of a peer. Call this only if this region has everything that it has.
+
+    A new or emptied region never receives the purged tombstones, so it would otherwise accept the
+    deleted versions from a region with old state.
+    """
+    if context.index.read(cluster_version) >= ADMISSION_VERSION:
+        await _store(context, horizon)
+
+
+async def _store(context: ServiceContext, added: Horizon) -> None:
+    notes = []
     with context.index.snapshot() as snapshot:
-        recorded = _timestamp(snapshot, _PURGED_KEY) or 0
-    if hlc > recorded:
-        await commit_notes(context, StreamNote(_PURGED_KEY, _TIMESTAMP.encode(hlc)))
+        known = recorded_horizon(snapshot, context.settings)
+        if added.hlc > known.hlc:
+            notes.append(StreamNote(_PURGED_KEY, _TIMESTAMP.encode(added.hlc)))
+        members = tuple(sorted({*known.regions, *added.regions}))
+        if members and cluster_version(snapshot) >= ADMISSION_VERSION:
+            encoded = _NAMES.encode(members)
+            if encoded != stream_note(snapshot, STREAM, _MEMBERS_KEY):
+                notes.append(StreamNote(_MEMBERS_KEY, encoded))
+    if notes:
+        await commit_notes(context, *notes)
 
 
-def _unrecorded_horizon(snapshot: Snapshot, now_ms: int) -> int:
-    if next_bucket_id(snapshot) == 1:
-        return 0  # The region has never had a bucket.
-    return max(0, now_ms - _UNRECORDED_PURGE_AGE_MS) << LOGICAL_BITS
+def _inferred_members(snapshot: Snapshot, settings: ServiceSettings) -> tuple[str, ...]:
+    """Returns the members at the time of a purge that happened before `ADMISSION_VERSION`.
+
+    A purge follows a finished pass from every member. That pass is forgotten if the member loses
+    data or is removed.
+    """
+    has_loss = _timestamp(snapshot, _LOSS_KEY) is not None
+    peers = (
+        name
+        for name, state in pair_states(snapshot).items()
+        if state.inbound is not None
+        or (has_loss and state.peer_incarnation)
+        or name not in settings.other_regions
+    )
+    return settings.region, *peers
 
 
 def _timestamp(snapshot: Snapshot, key: bytes) -> int | None:

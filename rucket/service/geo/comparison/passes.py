@@ -32,10 +32,15 @@ from rucket.model.errors import (
     RegionRejectedError,
 )
 from rucket.model.imported_ids import written_hlc
-from rucket.model.region_messages import Result, SentRemoval, SentVersion
+from rucket.model.region_messages import Result, SentBucket, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
 from rucket.service.geo.comparison.notes import purge_horizon, unsupported_reason
-from rucket.service.geo.comparison.resolutions import delete_version, gap_of, resolution_for
+from rucket.service.geo.comparison.resolutions import (
+    delete_if_empty,
+    delete_version,
+    gap_of,
+    resolution_for,
+)
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state.causality import deletion_hlc, newest_timestamp
@@ -52,7 +57,7 @@ from rucket.state.entity_kinds import KINDS
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Container, Sequence
 
     from rucket.model.comparison_messages import KeyRange, PassReport, Resolution, StatusQuery
     from rucket.model.region_messages import Batch, SentChange
@@ -124,7 +129,7 @@ class ComparisonPass:
 
     Attributes:
         report: The findings so far.
-        has_deleted: Whether a resolution has deleted a local version.
+        has_deleted: Whether a resolution has deleted a local version or bucket.
     """
 
     def __init__(
@@ -197,10 +202,11 @@ class ComparisonPass:
         wanted = await self._select(offered.batch)
         if not wanted:
             return
+        kept = {changes[offered.sources[index]] for index in wanted if wanted[index]}
         repairs = list(dict.fromkeys(changes[offered.sources[index]] for index in wanted))
         markers = {changes[offered.sources[i]] for i in wanted if _is_marker(offered.batch, i)}
-        errors = await self._send([each for each in repairs if each not in markers])
-        errors |= await self._send([each for each in repairs if each in markers])
+        errors = await self._send([each for each in repairs if each not in markers], kept)
+        errors |= await self._send([each for each in repairs if each in markers], kept)
         verdicts = await self._offer(offered.batch)
         failed = {changes[offered.sources[i]] for i in wanted if verdicts[i] != Verdict.PRESENT}
         self._count("repaired_count", len(repairs) - len(failed))
@@ -209,11 +215,14 @@ class ComparisonPass:
                 cause = errors.get(change, "the difference remained after a merge")
                 await self._record_unrepaired(change, cause)
 
-    async def _select(self, batch: Batch) -> list[int]:
-        """Returns the indexes of the changes to repair, and records the undecided changes."""
+    async def _select(self, batch: Batch) -> dict[int, bool]:
+        """Selects the changes to repair, and records the undecided changes.
+
+        Returns whether an operator has kept each selected change, by its index.
+        """
         name = self._ports.peer.name
         position = await self._ports.read(partial(stream_position, name=STREAM_PREFIX + name))
-        wanted = []
+        wanted = {}
         for index, verdict in enumerate(await self._offer(batch)):
             change = batch.changes[index]
             hlc = _written_hlc(change)
@@ -224,11 +233,17 @@ class ComparisonPass:
                     f"waiting for replication to region {name} to catch up"
                 )
             if verdict is Verdict.MISSING or await self._resolve(batch, change):
-                wanted.append(index)
+                wanted[index] = verdict is Verdict.UNDECIDED
         return wanted
 
     async def _resolve(self, batch: Batch, change: SentChange) -> bool:
         """Applies the operator's decision to an undecided change. Returns whether to send it."""
+        if isinstance(change, SentBucket) and (bucket := batch.buckets[change.bucket].bucket):
+            # The peer has deleted the bucket. Its versions decide whether it comes back.
+            if await delete_if_empty(self._ports.context, bucket):
+                self.has_deleted = True
+                self._count("repaired_count")
+            return False
         if isinstance(change, SentVersion):
             state = batch.buckets[change.bucket]
             gap = gap_of(state.name, change)
@@ -247,12 +262,12 @@ class ComparisonPass:
         self._count("undecided_count")
         return False
 
-    async def _send(self, changes: Sequence[Change]) -> dict[Change, str]:
+    async def _send(self, changes: Sequence[Change], kept: Container[Change]) -> dict[Change, str]:
         """Sends changes with their data, and returns the known causes of failures."""
         ports = self._ports
         errors: dict[Change, str] = {}
         while changes:
-            sent = await self._build(changes, with_data=True)
+            sent = _mark_kept(await self._build(changes, with_data=True), changes, kept)
             omitted = set(range(sent.change_count)) - set(sent.sources)
             errors |= {changes[source]: _UNREADABLE for source in omitted}
             try:
@@ -317,6 +332,19 @@ class ComparisonPass:
                 f"region {self._ports.peer.name} lost its data during the comparison"
             )
         return body
+
+
+def _mark_kept(
+    sent: OutgoingBatch, changes: Sequence[Change], kept: Container[Change]
+) -> OutgoingBatch:
+    """Marks the versions that an operator has kept, which the peer would otherwise not admit."""
+    marked = tuple(
+        msgspec.structs.replace(message, is_kept=True)
+        if isinstance(message, SentVersion) and changes[source] in kept
+        else message
+        for message, source in zip(sent.batch.changes, sent.sources, strict=True)
+    )
+    return sent._replace(batch=msgspec.structs.replace(sent.batch, changes=marked))
 
 
 def _is_marker(batch: Batch, index: int) -> bool:

@@ -10,7 +10,7 @@ from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.model.version_ids import version_id_of
 from rucket.service.commits import new_commit_id
 from rucket.state.causality import version_vector_of
-from rucket.state.commands import MergeRemoval
+from rucket.state.commands import DeleteBucket, MergeRemoval
 from rucket.state.object_lock import removal_refusal
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
@@ -87,4 +87,16 @@ async def delete_version(context: ServiceContext, gap: Gap, sent: SentVersion) -
     if not isinstance(outcome, Committed):
         return False
     _logger.info("deleted undecided version %s of %r in bucket %s on request", *subject)
+    return True
+
+
+async def delete_if_empty(context: ServiceContext, bucket: BucketInfo) -> bool:
+    """Deletes a bucket that a peer has deleted, once no version keeps it here.
+
+    Returns whether the bucket was deleted.
+    """
+    command = DeleteBucket(new_commit_id(context), bucket.bucket_id, bucket.name)
+    if not isinstance(await context.commits.commit(command), Committed):
+        return False
+    _logger.info("deleted the empty bucket %s, which another region had deleted", bucket.name)
     return True

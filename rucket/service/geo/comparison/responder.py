@@ -16,7 +16,7 @@ from rucket.model.comparison_messages import (
 )
 from rucket.model.errors import RegionRejectedError
 from rucket.ports.jobs import JobName
-from rucket.service.geo.comparison.notes import latest_trigger, pair_state
+from rucket.service.geo.comparison.notes import latest_trigger, pair_state, recorded_horizon
 from rucket.service.geo.comparison.ranges import ROWS_PER_RANGE, read_page
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.state.entities import supports_entities
@@ -70,11 +70,14 @@ def _reply(context: ServiceContext, request: CompareRequest, snapshot: Snapshot)
             report_hlc = 0 if state.outbound is None else state.outbound.sender_hlc
             report = None if report_hlc == query.known_hlc else state.outbound
             trigger = latest_trigger(snapshot)
-            body = PeerStatus(*applied_position(snapshot), trigger, report_hlc, report)
+            horizon = recorded_horizon(snapshot, context.settings)
+            body = PeerStatus(*applied_position(snapshot), trigger, report_hlc, report, horizon)
         case RangeDigest():
             page = read_page(snapshot, query.range, _FINGERPRINTS_MAX, sealing_key)
             is_equal = page.digest == query.digest
             body = RangeReply(is_equal, () if is_equal else tuple(page.changes))
         case Offer():
-            body = Verdicts(assess_offer(snapshot, query, context.clock.wall_ms(), sealing_key))
+            body = Verdicts(
+                assess_offer(snapshot, query, context.clock.wall_ms(), context.settings)
+            )
     return CompareReply(context.settings.region, state.incarnation, body)

@@ -14,7 +14,8 @@ from rucket.model.region_messages import (
     SentUser,
     SentVersion,
 )
-from rucket.service.geo.comparison.notes import purge_horizon
+from rucket.service.geo.admission import Admission
+from rucket.service.geo.comparison.notes import baseline_hlc, purge_horizon
 from rucket.service.geo.comparison.ranges import immutable_fields
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES, deletion_hlc, is_newer
@@ -36,18 +37,26 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketState, ObjectMetadata
     from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceSettings
 
 
 def assess_offer(
-    snapshot: Snapshot, offer: Offer, now_ms: int, sealing_key: bytes
+    snapshot: Snapshot, offer: Offer, now_ms: int, settings: ServiceSettings
 ) -> tuple[Verdict, ...]:
     """Returns the verdict on each offered change."""
     horizon_hlc, buckets = purge_horizon(snapshot, now_ms), offer.batch.buckets
+    admission = Admission(snapshot, settings, offer.batch.region)
+    # Replication ignores the baseline, which is only an estimate, but a repair does not.
+    estimate_hlc = baseline_hlc(snapshot, now_ms)
 
     def assess(change: SentChange) -> Verdict:
         match change:
             case SentVersion():
-                return _assess_version(snapshot, buckets[change.bucket], change, horizon_hlc)
+                is_old = written_hlc(change.metadata) <= estimate_hlc or admission.is_old(change)
+                absent = Verdict.UNDECIDED if is_old else Verdict.MISSING
+                return _assess_version(snapshot, buckets[change.bucket], change, absent)
+            case SentBucket() if admission.is_revival(buckets[change.bucket]):
+                return Verdict.UNDECIDED
             case SentBucket():
                 return _assess_bucket(snapshot, buckets[change.bucket], offer.horizon_hlc)
             case SentRemoval():
@@ -57,17 +66,18 @@ def assess_offer(
             case SentAccessKey():
                 is_present = _has_access_key(snapshot, change)
             case _:
-                is_present = _has_entity(snapshot, import_entity(change.entity, sealing_key))
+                is_present = _has_entity(
+                    snapshot, import_entity(change.entity, settings.sealing_key)
+                )
         return Verdict.PRESENT if is_present else Verdict.MISSING
 
     return tuple(map(assess, offer.batch.changes))
 
 
 def _assess_version(
-    snapshot: Snapshot, state: BucketState, sent: SentVersion, horizon_hlc: int
+    snapshot: Snapshot, state: BucketState, sent: SentVersion, absent: Verdict
 ) -> Verdict:
     new, bucket = sent.metadata, find_bucket(snapshot, state.name)
-    absent = Verdict.MISSING if written_hlc(new) > horizon_hlc else Verdict.UNDECIDED
     if bucket is None:
         return Verdict.PRESENT if _is_deleted(snapshot, state.name, sent) else absent
     if state.bucket is None or bucket.owner_id != state.bucket.owner_id:

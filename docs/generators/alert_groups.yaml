@@ -52,6 +52,8 @@ rucket-devices:
   RucketMasterKeyMissing:
     summary: Node {{ $labels.node }} lacks a master key
     description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
+  RucketJobHeld:
+    summary: Job {{ $labels.exported_job }} on node {{ $labels.node }} in region {{ $labels.region }} is leaving work undone ({{ $labels.reason }})
   RucketLifecycleWaiting:
     summary: Lifecycle rules in region {{ $labels.region }} are not being applied
     description: Lifecycle actions have been waiting for {{ $value | humanizeDuration }}, because the region may lack changes.

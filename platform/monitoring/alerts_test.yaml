@@ -114,6 +114,20 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: []
+  - name: "A job stays paused, another job fails briefly, and a backup holds garbage collection"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_job_held_seconds{node="a", exported_job="repair", reason="paused"}', values: "0+60x60 0x30"}
+      - {series: 'rucket_job_held_seconds{node="a", exported_job="scrub", reason="failing"}', values: "0x30 0+60x20 0x39"}
+      - {series: 'rucket_job_held_seconds{node="a", exported_job="garbage", reason="backup-running"}', values: "0+60x90"}
+    promql_expr_test:
+      - expr: count by (alertname, exported_job) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="RucketJobHeld", exported_job="repair"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
   - name: "Lifecycle rules wait for two hours in region eu, and briefly in region us"
     interval: 1m
     input_series:

@@ -37,10 +37,9 @@ from rucket.model.errors import (
 )
 from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
 from rucket.ports.database import DatabaseUnavailableError
+from rucket.state.command_properties import job_deletes_data
 from rucket.state.commands import (
     AbandonBlobs,
-    AbortMultipartUpload,
-    DeleteObject,
     MalformedCommandError,
     decode_command,
     encode_command,
@@ -153,7 +152,7 @@ class DatabaseStore:
         if self._proposals.join(command.commit_id, done):
             return
         reserve = self._ports.reserve
-        if problem := self._problem() or (_is_expiration(command) and self._missing_witnesses()):
+        if problem := self._problem() or (job_deletes_data(command) and self._missing_witnesses()):
             done(self._refusal(problem))
         elif reserve is not None and not reserve.has_free_space and consumes_space(command):
             done(StorageFullError("the disk is almost full. Free up or add disk space"))
@@ -364,14 +363,10 @@ class DatabaseStore:
             for name in sorted(peers.nodes)
         )
         problem = self._problem() or ("" if self._has_majority else _NO_MAJORITY)
-        return ClusterView(self._name, leader, self._copy.mark.term, is_ready, members, problem)
-
-
-def _is_expiration(command: Record) -> bool:
-    """Returns whether a command deletes data because of a rule, which a lost commit may cancel."""
-    if isinstance(command, DeleteObject):
-        return command.expiration is not None
-    return isinstance(command, AbortMultipartUpload) and command.rules is not None
+        term, held_by = self._copy.mark.term, self._missing_witnesses()
+        return ClusterView(
+            self._name, leader, term, is_ready, members, problem, deletions_held_by=held_by
+        )
 
 
 def _resolve(promise: Promise[Any], result: object) -> None:

@@ -34,6 +34,7 @@ from rucket.model.errors import (
     EncryptionKeyError,
     InternalError,
     InvalidTargetBucketForLogging,
+    OperatingError,
     S3Error,
     ServiceUnavailable,
     SlowDown,
@@ -132,12 +133,16 @@ class AccessLogDelivery:
         """
         run_blocking = self._context.tasks.run_blocking
         names = await run_blocking(self._spool.completed_files)
-        failure: DeliveryFailedError | None = None
+        failure: OperatingError | None = None
         for name in names:
             age_ms = self._context.clock.wall_ms() - self._spool.started_ms(name)
             if failure is None:
                 self._observer.waits(max(0, age_ms) / 1000)
-            lines = await run_blocking(self._spool.read, name)
+            try:
+                lines = await run_blocking(self._spool.read, name)
+            except OperatingError as error:
+                failure = error  # One file must not delay the later files.
+                continue
             by_day = await run_blocking(_group, lines)
             groups = self._merge(by_day)
             for group, grouped in groups.items():
@@ -145,7 +150,7 @@ class AccessLogDelivery:
                     try:
                         await self._deliver(group, grouped)
                         self._delivered[name].add(group)
-                    except DeliveryFailedError as error:
+                    except OperatingError as error:
                         failure = error  # One target must not delay the other targets.
             if self._delivered[name].issuperset(groups):
                 await run_blocking(self._spool.remove, name)

@@ -19,17 +19,19 @@ reference counts are damaged. A damaged index can be rebuilt, but a deleted blob
 from __future__ import annotations
 
 import logging
-from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket import removal
 from rucket.jobs.runner import Job, until_idle
-from rucket.model.errors import CorruptionError, DeviceUnavailableError
+from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
+from rucket.model.hlc import physical_ms_of
+from rucket.model.holds import HeldError, Hold, HoldReason, Holds
 from rucket.model.names import BlobId
 from rucket.ports.index import Table, preload, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.database_holds import database_hold
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.inspection.blob_users import BlobUserSearch
@@ -37,7 +39,7 @@ from rucket.state.inspection.row_contents import decode_row, row_problems
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from rucket.jobs.reference_audit import ReferenceAudit
     from rucket.ports.index import Row, Snapshot
@@ -54,11 +56,16 @@ ORPHAN_AGE_MS_MIN = 60 * 60 * 1000
 CANDIDATES_MAX = 200_000
 """Limits the candidate list to about 30 MB of memory."""
 
+_LONG_READ_MS = 10 * 60 * 1000
+"""Shorter reads delay garbage collection all the time, and are not reported as a hold."""
+
 _logger = logging.getLogger(__name__)
 
 
 def garbage_job(
-    collect: Callable[[], Awaitable[int]], interval_s: float = GARBAGE_INTERVAL_S
+    collect: Callable[[], Awaitable[int]],
+    interval_s: float = GARBAGE_INTERVAL_S,
+    holds: Callable[[], Iterable[Hold]] = tuple,
 ) -> Job:
     """Returns the garbage collection job.
 
@@ -71,14 +78,25 @@ def garbage_job(
         leader_only=True,
         retry_s=interval_s,
         leader_poll_s=interval_s,
+        holds=holds,
     )
 
 
 def orphans_job(context: ServiceContext, audit: ReferenceAudit | None = None) -> Job:
     """Returns the job that removes this node's orphan blobs."""
+    found = Holds()
+
+    async def remove() -> int:
+        nonlocal found
+        holds = Holds()
+        count = await remove_orphans(context, audit=audit, holds=holds)
+        found = holds
+        return count
+
     return Job(
         name=JobName.ORPHANS,
-        step=until_idle(ORPHAN_INTERVAL_S, partial(remove_orphans, context, audit=audit)),
+        step=until_idle(ORPHAN_INTERVAL_S, remove),
+        holds=lambda: found,
         unit="blobs",
         retry_s=ORPHAN_RETRY_S,
         retry_s_max=ORPHAN_INTERVAL_S,
@@ -104,6 +122,13 @@ class GarbageCollector:
         self._lowest_watermark_hlc = lowest_watermark_hlc
         self._horizon_hlc = 0
         self._position: bytes | None = None  # None between passes
+        self._long_read: Hold | None = None
+        self._failure: Hold | None = None
+        self._has_pass_failed = False
+
+    def holds(self) -> list[Hold]:
+        """Returns the reasons why garbage is being kept."""
+        return [each for each in (self._failure, self._long_read) if each is not None]
 
     async def step(self) -> int:
         """Processes some deferred deletions and removes a batch of garbage.
@@ -135,9 +160,15 @@ class GarbageCollector:
             _, applied_hlc = applied_position(snapshot)
         watermark_hlc = await self._context.tasks.run_blocking(self._lowest_watermark_hlc)
         horizon_hlc = applied_hlc if watermark_hlc is None else min(applied_hlc, watermark_hlc)
-        if horizon_hlc <= self._horizon_hlc:
+        is_long = physical_ms_of(applied_hlc) - physical_ms_of(horizon_hlc) > _LONG_READ_MS
+        if is_long and await self._context.index.look_up(scan_table, Table.GARBAGE, b"", None, 1):
+            detail = "a long read or a lagging node may still need deleted data"
+            self._long_read = Hold(HoldReason.READS_OPEN, detail)
+        else:
+            self._long_read = None
+        if horizon_hlc <= self._horizon_hlc and self._failure is None:
             return False
-        self._horizon_hlc = horizon_hlc
+        self._horizon_hlc, self._has_pass_failed = horizon_hlc, False
         self._position = b""
         return True
 
@@ -156,36 +187,42 @@ class GarbageCollector:
             return rows, permit
 
         rows, permit = await self._context.index.query(find)
-        removed = await _remove(self._context, permit) if permit.blob_ids else 0
+        removed = await self._remove(permit) if permit.blob_ids else 0
         self._position = rows[-1][0] + b"\0" if len(rows) == _BATCH_SIZE else None
+        if self._position is None and not self._has_pass_failed:
+            self._failure = None
         return removed
 
-
-async def _remove(context: ServiceContext, permit: removal.Permit) -> int:
-    """Removes garbage from the devices that respond. Returns the number of blobs removed."""
-    # A power failure must not restore rows that reference these blobs.
-    await context.commits.sync()
-    removed: list[BlobId] = []
-    for device, on_device in permit.by_device(context.blobs.device_of).items():
-        deletion = context.tasks.run_cacheable_on_device(
-            device, removal.remove, context.blobs, on_device
-        )
-        try:
-            await context.tasks.await_device(device, deletion)
-        except DeviceUnavailableError as error:
-            _logger.warning("cannot free the space used by deleted blobs at the moment: %s", error)
-        else:
-            removed += on_device.blob_ids
-    if removed:
-        commit_id = new_commit_id(context)
-        await context.commits.commit(ForgetGarbage(commit_id, tuple(removed)))
-    return len(removed)
+    async def _remove(self, permit: removal.Permit) -> int:
+        """Removes garbage from the devices that work. Returns the number of blobs removed."""
+        context = self._context
+        # A power failure must not restore rows that reference these blobs.
+        await context.commits.sync()
+        removed: list[BlobId] = []
+        for device, on_device in permit.by_device(context.blobs.device_of).items():
+            deletion = context.tasks.run_cacheable_on_device(
+                device, removal.remove, context.blobs, on_device
+            )
+            try:
+                await context.tasks.await_device(device, deletion)
+            except DeviceError as error:
+                detail = f"cannot free the space used by deleted blobs at the moment: {error}"
+                if self._failure is None:
+                    _logger.warning("%s", detail)
+                self._failure, self._has_pass_failed = Hold(HoldReason.FAILING, detail), True
+            else:
+                removed += on_device.blob_ids
+        if removed:
+            commit_id = new_commit_id(context)
+            await context.commits.commit(ForgetGarbage(commit_id, tuple(removed)))
+        return len(removed)
 
 
 async def remove_orphans(
     context: ServiceContext,
     candidates_max: int = CANDIDATES_MAX,
     audit: ReferenceAudit | None = None,
+    holds: Holds | None = None,
 ) -> int:
     """Scans this node's blobs once and deletes the local replicas of orphans.
 
@@ -196,10 +233,15 @@ async def remove_orphans(
         candidates_max: Approximate number of candidates to keep in memory. Each batch of candidates
             needs a search of all rows.
         audit: Replaces that search with a scan that all nodes share, unless the scan finds damage.
+        holds: Receives the reasons why orphans are kept.
 
     Returns:
         The number of blobs removed.
+
+    Raises:
+        HeldError: The metadata database may have lost the commits that reference the blobs.
     """
+    holds = Holds() if holds is None else holds
     with context.index.snapshot() as snapshot:
         if cluster_version(snapshot) < ABANDON_BLOBS_VERSION:
             return 0
@@ -219,11 +261,11 @@ async def remove_orphans(
             await context.tasks.sleep(0)
         if len(candidates) >= candidates_max:
             await _catch_up(context)
-            removed += await _remove_unreferenced(context, candidates, audit)
+            removed += await _remove_unreferenced(context, candidates, audit, holds)
             candidates = []
     if candidates:
         await _catch_up(context)
-        removed += await _remove_unreferenced(context, candidates, audit)
+        removed += await _remove_unreferenced(context, candidates, audit, holds)
     return removed
 
 
@@ -231,6 +273,8 @@ async def _catch_up(context: ServiceContext) -> None:
     """Waits until the index has caught up, so that it includes references committed elsewhere."""
     if context.cluster is not None:
         await context.cluster.read_barrier()
+    if (hold := await database_hold(context)) is not None:
+        raise HeldError(hold.reason, hold.detail)
 
 
 def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> list[BlobId]:
@@ -240,7 +284,7 @@ def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> lis
 
 
 async def _remove_unreferenced(
-    context: ServiceContext, blob_ids: Sequence[BlobId], audit: ReferenceAudit | None
+    context: ServiceContext, blob_ids: Sequence[BlobId], audit: ReferenceAudit | None, holds: Holds
 ) -> int:
     """Removes the given blobs unless a row references them.
 
@@ -264,6 +308,8 @@ async def _remove_unreferenced(
             "unreadable. Run `rucket verify`",
             len(blob_ids),
         )
+        detail = "unreadable index rows may reference the blobs that appear to be orphaned"
+        holds.add(Hold(HoldReason.INDEX_DAMAGED, detail))
         return 0
     removed = 0
     for start in range(0, len(blob_ids), _BATCH_SIZE):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, every
+from rucket.model.errors import CorruptionError
+from rucket.model.holds import Hold, HoldReason, Holds
 from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
@@ -40,16 +42,30 @@ _ABANDONED_AFTER_MS: Final = 7 * 24 * 60 * 60 * 1000
 _INTERVAL_S: Final = 60 * 60.0
 _ROWS_PER_STEP: Final = 1000
 
+# A purge advances the horizon of the whole region, behind which every missing version becomes
+# undecided. These holds therefore cannot be limited to a key.
+_UNREPLICATED: Final = Hold(
+    HoldReason.REGION_BEHIND, "a region may still send versions that old tombstones must reject"
+)
+_UNCOMPARED: Final = Hold(
+    HoldReason.REGIONS_UNCOMPARED, "old tombstones are kept until a comparison has succeeded"
+)
+
 
 def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
     """Returns the job that expires replication history.
 
     `conflict_ms` specifies how long the losing version of a conflict is kept.
     """
+    found = Holds()
 
     async def expire() -> int:
-        abandoned = await abort_abandoned_transfers(context)
-        return abandoned + await expire_history(context, conflict_ms)
+        nonlocal found
+        holds = Holds()
+        count = await abort_abandoned_transfers(context, holds)
+        count += await expire_history(context, conflict_ms, holds)
+        found = holds
+        return count
 
     return Job(
         name=JobName.HISTORY,
@@ -60,10 +76,13 @@ def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _
         retry_s=interval_s,
         corruption_retry_s=interval_s,
         leader_poll_s=interval_s,
+        holds=lambda: found,
     )
 
 
-async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
+async def expire_history(
+    context: ServiceContext, conflict_ms: int, holds: Holds | None = None
+) -> int:
     """Removes expired conflicts and obsolete tombstones. A tombstone is obsolete once no region can
     still send the deleted version, and a later comparison with every region has been clean.
 
@@ -71,7 +90,9 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
 
     Args:
         conflict_ms: How long the losing version of a conflict is kept.
+        holds: Receives the reasons why old rows are kept.
     """
+    holds = Holds() if holds is None else holds
     now_ms = context.clock.wall_ms()
     with context.index.snapshot() as snapshot:
         replicated_hlc = replicated_by_all(snapshot, context.settings.other_regions)
@@ -81,6 +102,7 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
         # No region can confirm a deletion, but replication may be switched on again.
         replicated_hlc = confirmed_hlc = conflict_cutoff_hlc
     tombstone_cutoff_hlc = min((now_ms - TOMBSTONE_MS_MIN) << 16, confirmed_hlc + 1)
+    overdue_hlc = (now_ms - TOMBSTONE_MS_MIN) << 16
 
     def expired_conflict_hlc(value: bytes) -> int | None:
         noted_hlc = CONFLICT.decode(value).noted_hlc
@@ -88,16 +110,26 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
 
     def expired_tombstone_hlc(value: bytes) -> int | None:
         tombstone = TOMBSTONE.decode(value)
-        is_old = tombstone.noted_hlc < tombstone_cutoff_hlc
-        return tombstone.noted_hlc if is_old and deletion_hlc(tombstone) <= replicated_hlc else None
+        is_replicated = deletion_hlc(tombstone) <= replicated_hlc
+        if tombstone.noted_hlc < tombstone_cutoff_hlc and is_replicated:
+            return tombstone.noted_hlc
+        # Waiting for the next scheduled comparison is normal.
+        if context.settings.other_regions and tombstone.noted_hlc < overdue_hlc:
+            if not is_replicated:
+                holds.add(_UNREPLICATED)
+            elif not confirmed_hlc:
+                holds.add(_UNCOMPARED)
+        return None
 
-    return await _expire_rows(context, Table.CONFLICTS, expired_conflict_hlc) + await _expire_rows(
-        context, Table.TOMBSTONES, expired_tombstone_hlc
-    )
+    count = await _expire_rows(context, Table.CONFLICTS, expired_conflict_hlc, holds)
+    return count + await _expire_rows(context, Table.TOMBSTONES, expired_tombstone_hlc, holds)
 
 
 async def _expire_rows(
-    context: ServiceContext, table: Table, expired_hlc_of: Callable[[bytes], int | None]
+    context: ServiceContext,
+    table: Table,
+    expired_hlc_of: Callable[[bytes], int | None],
+    holds: Holds,
 ) -> int:
     """Removes expired rows from a table.
 
@@ -107,7 +139,7 @@ async def _expire_rows(
     start = b""
     while True:
         rows = await context.index.query(scan_table, table, start, None, _ROWS_PER_STEP)
-        candidates = [(key, expired_hlc_of(value)) for key, value in rows]
+        candidates = [(key, _read_row(expired_hlc_of, value, holds)) for key, value in rows]
         old = tuple(ForgottenRow(key, hlc) for key, hlc in candidates if hlc is not None)
         if old and table is Table.TOMBSTONES:
             values = dict(rows)
@@ -124,9 +156,19 @@ async def _expire_rows(
         await context.tasks.sleep(0)
 
 
-async def abort_abandoned_transfers(context: ServiceContext) -> int:
+def _read_row(read: Callable[[bytes], int | None], value: bytes, holds: Holds) -> int | None:
+    """Returns None for a damaged row, which must not end the pass."""
+    try:
+        return read(value)
+    except CorruptionError as error:
+        holds.add(Hold(HoldReason.INDEX_DAMAGED, f"a row cannot be read: {error}"))
+        return None
+
+
+async def abort_abandoned_transfers(context: ServiceContext, holds: Holds | None = None) -> int:
     """Aborts long-stalled transfers of large versions and returns how many were aborted."""
     cutoff_ms = context.clock.wall_ms() - _ABANDONED_AFTER_MS
+    holds = Holds() if holds is None else holds
     prefix = bucket_prefix(TRANSFERS_ID)
     rows = await context.index.query(
         scan_table, Table.UPLOADS, prefix, prefix_end(prefix), _ROWS_PER_STEP
@@ -134,7 +176,9 @@ async def abort_abandoned_transfers(context: ServiceContext) -> int:
     abandoned = [
         key_of_upload_row(row_key)
         for row_key, value in rows
-        if UPLOAD.decode(value).initiated_hlc >> 16 < cutoff_ms
+        if (hlc := _read_row(lambda row: UPLOAD.decode(row).initiated_hlc, value, holds))
+        is not None
+        and hlc >> 16 < cutoff_ms
     ]
     for name, upload_id in abandoned:
         commit_id = new_commit_id(context)

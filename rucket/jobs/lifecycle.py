@@ -1,9 +1,9 @@
 """Applies lifecycle rules: expiration, storage class transitions and aborting incomplete uploads.
 
 A pass lists the versions of every bucket that has rules, key by key and newest first. The due
-actions are performed by `rucket.jobs.lifecycle_actions`, which stops the pass if this node may lack
-changes. Actions on a version are postponed while it is waiting to be replicated. An interrupted
-pass starts over, but does not repeat the actions that it has completed.
+actions are performed by `rucket.jobs.lifecycle_actions`. A bucket or object that is held or fails
+is reported, and the pass continues. Actions on a version are held while it is waiting to be
+replicated. An interrupted pass starts over, but does not repeat the actions that it has completed.
 
 If several actions are due for a version, permanent deletion takes precedence, then the transition
 to the coldest class, then a delete marker. `rucket.service.s3.lifecycle_rules` computes the due
@@ -30,7 +30,9 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.compatibility import compatibility_of
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.dates import parse_iso8601
+from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
+from rucket.model.holds import HeldError, HoldReason, Holds
 from rucket.model.imported_ids import modified_ms
 from rucket.model.imports import is_importing
 from rucket.model.replication import REPLICATION
@@ -41,7 +43,7 @@ from rucket.service.bucket_replication.status import (
     awaits_replication_elsewhere,
     awaits_tag_replication,
 )
-from rucket.service.geo.catch_up import CatchUp, IncompleteStateError
+from rucket.service.geo.catch_up import CatchUp
 from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, record_removal_of_peers
 from rucket.service.geo.placement import is_home_region
 from rucket.service.s3.buckets import iter_buckets
@@ -62,9 +64,10 @@ from rucket.state.revisions import revision_of
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from rucket.model.configurations import LifecycleRule
+    from rucket.model.holds import Hold
     from rucket.model.records import BucketInfo, MultipartUpload, VersionName
     from rucket.observe.job_metrics import LifecycleMetrics
     from rucket.ports.regions import PeerRegion
@@ -74,6 +77,8 @@ if TYPE_CHECKING:
 __all__ = ["ACTIONS_IN_FLIGHT_MAX", "LifecyclePass"]
 
 _BLOCKED_POLL_S = 2.0
+_RESCAN_FACTOR = 10
+"""The least pause after a pass with holds, as a multiple of the duration of the pass."""
 
 _logger = logging.getLogger(__name__)
 
@@ -107,9 +112,11 @@ class LifecyclePass:
         self._day_ms = day_ms
         self._catch_up = CatchUp(context, regions, region_tasks or context.tasks, rejoin_ms)
         self._started_ms = 0
-        self._blocked_by = ""
-        self._blocked_since_s = 0.0
         self._scanned_at_s = 0.0
+        self._holds = Holds()  # The holds that the last pass found.
+        self._stopped_by: Hold | None = None
+        self._waiting_since_s: float | None = None
+        self._rescan_s = _BLOCKED_POLL_S
 
     def job(self, interval_s: float) -> Job:
         """Returns the job that runs a pass every `interval_s` seconds."""
@@ -122,45 +129,69 @@ class LifecyclePass:
             corruption_retry_s=interval_s,
             leader_poll_s=interval_s,
             prepare=partial(record_removal_of_peers, self._context),
-            stand_by=self._unblock,
-            blocked_by=lambda: self._blocked_by,
+            stand_by=self._stand_by,
+            holds=self.holds,
         )
+
+    def holds(self) -> list[Hold]:
+        """Returns the reasons why the last pass left due actions undone."""
+        return [*self._holds] if self._stopped_by is None else [self._stopped_by]
 
     async def _step(self, interval_s: float) -> StepResult:
         now_s = self._context.clock.monotonic_s
         try:
-            # A blocked job scans only once per interval, to learn whether anything is still due.
-            if self._blocked_by and now_s() - self._scanned_at_s < interval_s:
+            # A stopped job scans only once per interval, to learn whether anything is still due.
+            if self._stopped_by is not None and now_s() - self._scanned_at_s < interval_s:
                 await self._catch_up.confirm()
             self._scanned_at_s = now_s()
             count = await self.run()
-        except IncompleteStateError as error:
-            if not self._blocked_by:
-                self._blocked_since_s = now_s()
-                _logger.warning("lifecycle rules are waiting, because %s", error)
-            self._blocked_by = str(error)
-            self._observer.waits(now_s() - self._blocked_since_s)
+        except HeldError as error:
+            self._stopped_by = error.hold
+            self._report_waiting()
             return StepResult(min(interval_s, _BLOCKED_POLL_S))
-        self._unblock()
-        return StepResult(interval_s, count)
+        self._stopped_by = None
+        self._report_waiting()
+        if not any(each.reason is not HoldReason.FAILING for each in self._holds):
+            self._rescan_s = _BLOCKED_POLL_S
+            return StepResult(interval_s, count)
+        # Most holds end within seconds.
+        pause_s = max(self._rescan_s, _RESCAN_FACTOR * (now_s() - self._scanned_at_s))
+        self._rescan_s = min(2 * self._rescan_s, interval_s)
+        return StepResult(min(interval_s, pause_s), count)
 
-    def _unblock(self) -> None:
-        if self._blocked_by:
-            self._blocked_by = ""
+    def _report_waiting(self) -> None:
+        """Reports for how long all buckets have been held."""
+        hold = next((each for each in self.holds() if not each.bucket), None)
+        now_s = self._context.clock.monotonic_s()
+        if hold is not None:
+            if self._waiting_since_s is None:
+                self._waiting_since_s = now_s
+                _logger.warning("lifecycle rules are waiting, because %s", hold.detail)
+            self._observer.waits(now_s - self._waiting_since_s)
+        elif self._waiting_since_s is not None:
+            self._waiting_since_s = None
             self._observer.waits(0.0)
 
+    def _stand_by(self) -> None:
+        self._holds, self._stopped_by = Holds(), None
+        self._report_waiting()
+
     def _record_action(self, action: str) -> None:
-        self._unblock()
+        if self._stopped_by is not None:
+            self._stopped_by = None
+            self._report_waiting()
         self._observer.acted(action)
 
     async def run(self) -> int:
         """Performs the actions that are due and returns how many were performed.
 
+        `holds` then returns the actions that are held or have failed.
+
         Raises:
             IncompleteStateError: An action is due, but this node may lack changes that cancel it.
-            OperatingError: An action could not be committed. The remaining actions wait for the
-                next pass.
+            OperatingError: The buckets cannot be listed.
         """
+        holds = Holds()
         count = 0
         # Due dates are compared with a time before any confirmation. A rule that was removed before
         # it became due is therefore never applied, however long the pass takes.
@@ -172,22 +203,26 @@ class LifecyclePass:
             async for each in buckets
             if LIFECYCLE in each.configurations or self._expires_uploads(each)
         ]:
-            if is_importing(bucket):
-                continue
-            actions = BucketActions(self._context, self._record_action, self._catch_up, bucket)
-            document = bucket.configurations.get(LIFECYCLE)
-            rules = None if document is None else rules_of(document)
-            if rules is not None and rules.enabled:
-                await self._scan_versions(bucket, rules, actions)
-            await self._scan_uploads(bucket, () if rules is None else rules.enabled, actions)
+            actions = BucketActions(
+                self._context, self._record_action, self._catch_up, bucket, holds
+            )
+            if not is_importing(bucket):
+                await _isolated(actions, self._scan_versions(bucket, actions))
+                await _isolated(actions, self._scan_uploads(bucket, actions))
+            elif LIFECYCLE in bucket.configurations:
+                actions.hold(
+                    HoldReason.IMPORT_UNFINISHED, f"bucket {bucket.name} is being imported"
+                )
             count += actions.count
+        self._holds = holds
         if count:
             _logger.info("lifecycle rules were applied to %d objects and uploads", count)
         return count
 
-    async def _scan_versions(
-        self, bucket: BucketInfo, rules: BucketRules, actions: BucketActions
-    ) -> None:
+    async def _scan_versions(self, bucket: BucketInfo, actions: BucketActions) -> None:
+        document = bucket.configurations.get(LIFECYCLE)
+        if document is None or not (rules := rules_of(document)).enabled:
+            return
         # Only the bucket's home region removes versions, but each region transitions its own data.
         may_remove = is_home_region(self._context.settings, bucket)
         query = VersionQuery(bucket.bucket_id)
@@ -215,8 +250,13 @@ class LifecyclePass:
                     and (next_version is None or next_version.key != version.key),
                 )
                 found = self._actions(bucket, rules, listed, newer, may_remove=may_remove)
+                is_removal = any(isinstance(each, DueExpiration) for each in found)
+                if found and self._awaits_replication(bucket, listed, is_removal=is_removal):
+                    detail = f"{bucket.name}/{version.key} has not reached its replication target"
+                    actions.hold(HoldReason.TARGET_BEHIND, detail, version.key)
+                    found, is_removal = [], False
                 due += found
-                if newer is None or not any(isinstance(each, DueExpiration) for each in found):
+                if newer is None or not is_removal:
                     newer = name_of(version.metadata)
                 if previous is not None and not version.metadata.is_delete_marker:
                     newer_noncurrent_count += 1
@@ -257,14 +297,12 @@ class LifecyclePass:
             storage_class = self._due_class(rules, matching, version, expired_ms)
         if not expiring and storage_class is None:
             return []
-        if self._awaits_replication(bucket, version, is_removal=bool(expiring)):
-            return []
         metadata = version.metadata
         keep_count = 0 if newer is None else min(map(kept_version_count, expiring), default=0)
         examined = ExaminedVersion(name_of(metadata), revision_of(metadata), newer, keep_count)
         due: list[DueTransition | DueExpiration] = []
         if storage_class is not None:
-            due.append(DueTransition(version.key, examined, storage_class))
+            due.append(DueTransition(version.key, examined, storage_class, metadata.size_bytes))
         if expiring:
             due.append(DueExpiration(version.key, examined, metadata))
         return due
@@ -384,9 +422,9 @@ class LifecyclePass:
             return () if date_ms is None else (date_ms,)
         return () if days is None else (due_ms(since_ms, days, self._day_ms),)
 
-    async def _scan_uploads(
-        self, bucket: BucketInfo, rules: Sequence[LifecycleRule], actions: BucketActions
-    ) -> None:
+    async def _scan_uploads(self, bucket: BucketInfo, actions: BucketActions) -> None:
+        document = bucket.configurations.get(LIFECYCLE)
+        rules = () if document is None else rules_of(document).enabled
         limits = [
             (rule, rule.abort_incomplete_multipart_upload.days_after_initiation)
             for rule in rules
@@ -426,6 +464,16 @@ class LifecyclePass:
         return (
             initiated_ms <= limit_ms and await last_activity_ms(self._context, upload) <= limit_ms
         )
+
+
+async def _isolated(actions: BucketActions, scan: Awaitable[None]) -> None:
+    """Runs a scan of one bucket, so that its failure does not end the pass."""
+    try:
+        await scan
+    except HeldError:
+        raise
+    except OperatingError as error:
+        actions.record_failure(error)
 
 
 def _stays_behind_marker(bucket: BucketInfo, version: RankedVersion) -> bool:

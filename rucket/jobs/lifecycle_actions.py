@@ -1,6 +1,6 @@
 """Performs the actions that a lifecycle pass has found to be due.
 
-An action runs only after this node has caught up (`rucket.service.geo.catch_up`), and only if the
+An action runs only if nothing holds it (`rucket.jobs.lifecycle_holds`), and only if the
 rules and the version are still as the pass saw them (`rucket.state.expirations`). That check is
 repeated in the state machine, unless the cluster version is too old for it.
 """
@@ -10,20 +10,18 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rucket.jobs.lifecycle_holds import BucketHolds, Effect
 from rucket.model.compatibility import compatibility_of
-from rucket.model.errors import CorruptionError, OperatingError, S3Error
+from rucket.model.errors import OperatingError, S3Error, StorageFullError
 from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.holds import Hold, HoldReason
 from rucket.model.imported_ids import modified_ms
 from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
-from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.comparison.notes import may_lack_version
-from rucket.service.geo.restoring import may_rejoin
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.content_moving import move_to_class
-from rucket.state.causality import deletion_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -33,14 +31,12 @@ from rucket.state.commands import (
     Expiration,
 )
 from rucket.state.expirations import marker_needs_id, rules_digest, rules_hold, version_holds
-from rucket.state.inspection.recount import all_rows
 from rucket.state.revisions import revision_condition
-from rucket.state.rows import TOMBSTONE
-from rucket.state.tombstones import history_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rucket.model.holds import Holds
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -61,6 +57,7 @@ class DueTransition(NamedTuple):
     key: str
     examined: ExaminedVersion
     storage_class: str
+    size_bytes: int
 
 
 class DueExpiration(NamedTuple):
@@ -87,6 +84,7 @@ class BucketActions:
     Args:
         record_action: Called with the name of each action that has been performed.
         bucket: The bucket as the pass examined it.
+        holds: Receives the actions that are held or have failed.
 
     Attributes:
         count: The number of actions that have been performed.
@@ -98,10 +96,15 @@ class BucketActions:
         record_action: Callable[[str], None],
         catch_up: CatchUp,
         bucket: BucketInfo,
+        holds: Holds,
     ) -> None:
         self._context = context
         self._record_action = record_action
-        self._catch_up = catch_up
+        self._bucket_holds = BucketHolds(context, catch_up, bucket)
+        self._holds = holds
+        self._has_failed = False
+        # For each full storage class, the smallest version that did not fit and its error.
+        self._full_classes: dict[str, tuple[int, OperatingError]] = {}
         self._bucket = bucket
         self._digest = rules_digest(bucket)
         self.count = 0
@@ -109,33 +112,69 @@ class BucketActions:
     async def perform(self, due: Sequence[DueAction]) -> None:
         """Performs actions in concurrent batches, so that they share WAL syncs.
 
+        An action that is held or fails does not affect the other actions.
+
         Raises:
-            IncompleteStateError: This node may lack changes that would cancel an action.
-            OperatingError: An action could not be committed.
+            IncompleteStateError: This node may lack changes that would cancel any action.
         """
         for start in range(0, len(due), ACTIONS_IN_FLIGHT_MAX):
             batch = due[start : start + ACTIONS_IN_FLIGHT_MAX]
-            # A delete marker can overtake an older version, which must arrive first.
-            hlcs = (each.examined.name.hlc for each in batch if isinstance(each, DueExpiration))
-            confirmation = await self._catch_up.confirm(max(hlcs, default=0))
-            tasks = [
-                self._context.tasks.spawn(self._perform(each, confirmation), "lifecycle")
-                for each in batch
-            ]
-            failure: OperatingError | None = None
+            confirmation, holds = await self._bucket_holds.find(list(map(self._effect, batch)))
+            tasks = []
+            for each, hold in zip(batch, holds, strict=True):
+                if hold is None:
+                    work = self._attempt(each, confirmation)
+                    tasks.append(self._context.tasks.spawn(work, "lifecycle"))
+                else:
+                    self._holds.add(hold)
             for task in tasks:
-                try:
-                    if (action := await task) is not None:
-                        self._record_action(action)
-                        self.count += 1
-                except S3Error as error:  # The version is locked or has changed.
-                    _logger.debug("lifecycle: %s", error)
-                except CorruptionError as error:  # Damage must not block other objects.
-                    _logger.warning("cannot apply a lifecycle rule: %s", error)
-                except OperatingError as error:
-                    failure = error
-            if failure is not None:
-                raise failure
+                await task
+
+    def hold(self, reason: HoldReason, detail: str, key: str = "") -> None:
+        """Records that a key, or else the whole bucket, is held."""
+        self._holds.add(Hold(reason, detail, self._bucket.name, key))
+
+    def record_failure(self, error: OperatingError, key: str = "") -> None:
+        """Records a failure. Only the bucket's first failure is logged."""
+        name = f"{self._bucket.name}/{key}" if key else f"bucket {self._bucket.name}"
+        detail = f"cannot apply a lifecycle rule to {name}: {error}"
+        if not self._has_failed:
+            self._has_failed = True
+            _logger.warning("%s", detail)
+        self.hold(HoldReason.FAILING, detail, key)
+
+    def _effect(self, due: DueAction) -> Effect:
+        if isinstance(due, DueTransition):
+            return Effect(due.key)
+        if isinstance(due, DueAbort):
+            return Effect(deletes_data=True)
+        is_newest, is_marker = due.examined.newer is None, due.metadata.is_delete_marker
+        return Effect(
+            due.key,
+            deletes_data=True,
+            hlc=due.examined.name.hlc,
+            adds_marker=is_newest and not is_marker and bool(self._bucket.versioning),
+            removes_last_marker=is_newest and is_marker,
+        )
+
+    async def _attempt(self, due: DueAction, confirmation: Confirmation) -> None:
+        if isinstance(due, DueTransition):
+            full = self._full_classes.get(due.storage_class)
+            if full is not None and due.size_bytes >= full[0]:
+                self.record_failure(full[1], due.key)  # Copying the data would be wasted work.
+                return
+        try:
+            action = await self._perform(due, confirmation)
+        except S3Error as error:  # The version is locked or has changed.
+            _logger.debug("lifecycle: %s", error)
+        except OperatingError as error:
+            if isinstance(error, StorageFullError) and isinstance(due, DueTransition):
+                self._full_classes[due.storage_class] = due.size_bytes, error
+            self.record_failure(error, due.key)
+        else:
+            if action is not None:
+                self._record_action(action)
+                self.count += 1
 
     async def _perform(self, due: DueAction, confirmation: Confirmation) -> str | None:
         """Returns the name of the action, or None if the action was not performed."""
@@ -170,35 +209,24 @@ class BucketActions:
         self, due: DueExpiration, rules: ExaminedRules, confirmation: Confirmation
     ) -> str | None:
         context, bucket, metadata = self._context, self._bucket, due.metadata
-        is_newest = due.examined.newer is None
-        is_lone_marker = is_newest and metadata.is_delete_marker
-        adds_marker = is_newest and bool(bucket.versioning) and not is_lone_marker
+        effect = self._effect(due)
+        adds_marker = effect.adds_marker
 
-        def check(snapshot: Snapshot) -> tuple[int, bool] | None:
-            if is_lone_marker and self._may_hide_version(snapshot, due.key, confirmation):
-                return None
-            # A new marker would hide a missing version, and a marker's removal would expose it.
-            if (is_lone_marker or adds_marker) and may_lack_version(
-                snapshot, context.settings.other_regions, bucket.name, due.key
-            ):
-                return None
-            # Rejoining undoes the deletions of a restored region, but it replicates new markers.
-            if adds_marker and may_rejoin(snapshot, context.clock.wall_ms()):
-                return None
+        def check(snapshot: Snapshot) -> tuple[int, bool]:
             version = cluster_version(snapshot)
             needs_id = adds_marker and marker_needs_id(
                 snapshot, bucket.bucket_id, due.key, bucket.versioning, metadata
             )
             return version, needs_id
 
-        if (checked := await context.index.look_up(check)) is None:
-            return None
-        version, needs_id = checked
+        version, needs_id = await context.index.look_up(check)
         expiration, condition = None, DeleteCondition()
         if version >= EXPIRATIONS_VERSION:
             marker_hlc = confirmation.hlc if adds_marker else 0
             expiration = Expiration(rules, due.examined, marker_hlc, needs_id)
         elif needs_id:
+            detail = "a delete marker would replace an older version until the upgrade is finalized"
+            self.hold(HoldReason.UPGRADE_UNFINISHED, detail, due.key)
             return None
         elif version >= REVISIONS_VERSION:
             condition = DeleteCondition(revision_condition(metadata))
@@ -218,19 +246,7 @@ class BucketActions:
             expiration=expiration,
         )
         await caused_by(_EXPIRATION, self._commit(command))
-        return "marker_removed" if is_lone_marker else "expired"
+        return "marker_removed" if effect.removes_last_marker else "expired"
 
     async def _commit(self, command: DeleteObject) -> None:
         committed(await self._context.commits.commit(command))
-
-    def _may_hide_version(self, snapshot: Snapshot, key: str, confirmation: Confirmation) -> bool:
-        """Returns whether another region may still have a version that has been deleted here.
-
-        Without the key's delete marker, that version would become current there.
-        """
-        delivered = confirmation.delivered
-        rows = all_rows(snapshot, Table.TOMBSTONES, history_key(self._bucket.name, key))
-        return any(
-            tombstone.region in delivered and deletion_hlc(tombstone) > delivered[tombstone.region]
-            for tombstone in (TOMBSTONE.decode(value) for _, value in rows)
-        )

@@ -31,6 +31,7 @@ from rucket.model.errors import (
     OperatingError,
     UnknownFormatError,
 )
+from rucket.model.holds import Hold, HoldReason
 from rucket.model.names import BlobId
 from rucket.model.records import Conflict, Content, Extent, ObjectMetadata
 from rucket.ports.index import Table
@@ -157,6 +158,8 @@ class ReencodeJob:
         self._widening_period: object | None = None
         self._is_widening = False
         self._has_skipped = False
+        self._failure: Hold | None = None
+        self._has_scan_failed = False
         self._context = context
         self._layout_check = layout_check
         self._observer = observer
@@ -179,11 +182,13 @@ class ReencodeJob:
             retry_s=RETRY_S,
             corruption_retry_s=RETRY_S,
             stand_by=self.reset,
+            holds=lambda: () if self._failure is None else (self._failure,),
         )
 
     def reset(self) -> None:
         """Discards the scan state while another node is the leader."""
         self._candidates, self._nodes, self._widening_period = None, None, None
+        self._failure = None
         self._report_remaining(0)
 
     async def step(self) -> float:
@@ -217,6 +222,7 @@ class ReencodeJob:
             raise
         if not found:
             self._candidates = None
+            self._failure = self._failure if self._has_scan_failed else None
             # Rows can move behind a scan, so widening continues until a scan finds nothing.
             self._is_widening = self._is_widening and (self._has_skipped or self._has_changed)
             if self._has_changed:  # More work may have appeared during the scan.
@@ -229,10 +235,19 @@ class ReencodeJob:
         had_skipped, self._has_skipped = self._has_skipped, True
         if not await self._may_rewrite(candidate):
             return 0.0
-        with self._context.readers.begin():
-            await self._reencode(candidate)
+        try:
+            with self._context.readers.begin():
+                await self._reencode(candidate)
+        except OperatingError as error:
+            self._record_failure(candidate, error)
+            raise
         self._has_skipped = had_skipped
         return 0.0
+
+    def _record_failure(self, candidate: _Candidate, error: OperatingError) -> None:
+        """Keeps the failure visible until a whole scan has succeeded."""
+        detail = f"cannot re-encode blob {candidate.extent.blob_id.hex()}: {error}"
+        self._failure, self._has_scan_failed = Hold(HoldReason.FAILING, detail), True
 
     async def _take(self, scan: Iterator[T], count: int) -> list[T]:
         """Returns the next items of an iterator that reads large tables."""
@@ -266,7 +281,7 @@ class ReencodeJob:
         self._report_remaining(count)
         self._next_s = self._context.clock.monotonic_s() + self._pause_s
         self._pause_s = min(2 * self._pause_s, SCAN_INTERVAL_S_MAX)
-        self._has_changed = self._has_skipped = False
+        self._has_changed = self._has_skipped = self._has_scan_failed = False
         if count:
             _logger.info(
                 "re-encoding %d blobs, because the cluster no longer has enough nodes to spread "
@@ -275,6 +290,8 @@ class ReencodeJob:
             )
         if count or self._is_widening:
             self._candidates = self._find_candidates()
+        else:
+            self._failure = None
 
     def _report_remaining(self, remaining_count: int) -> None:
         self._remaining_count = remaining_count
@@ -364,6 +381,7 @@ class ReencodeJob:
                 candidate.extent.blob_id.hex(),
                 error,
             )
+            self._record_failure(candidate, error)
             return
         command = self._move(candidate, moved, is_shared=False)
         outcome = await commit_new_blobs(self._context, command, Content(extents=(moved,)))

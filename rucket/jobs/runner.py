@@ -7,6 +7,9 @@ Before each step, the runner checks whether the job is paused or belongs on anot
 A step that fails with a transient error, such as a node restart or a full disk, is retried.
 Corruption is logged as an error and the job is retried after a long pause, while other work
 continues. Any other exception is a bug and terminates the process, which is then restarted.
+
+A job reports the work that it leaves undone as holds (`rucket.model.holds`). The runner treats a
+pause and a failure as holds too, so one metric and one alert cover all three.
 """
 
 from __future__ import annotations
@@ -18,11 +21,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
-from rucket.ports.jobs import JobName, JobState, JobStatus
+from rucket.model.holds import HeldError, Hold, HoldReason
+from rucket.ports.jobs import HoldStatus, JobName, JobState, JobStatus
 from rucket.state.job_controls import JobControls, read_job_controls
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine, Sequence
+    from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 
     from rucket.observe.job_metrics import JobMetrics
     from rucket.ports.clock import Clock
@@ -50,6 +54,8 @@ precise.
 """
 
 _MS_PER_S: Final = 1000
+_STATES: Final = (HoldReason.PAUSED, HoldReason.FAILING)
+"""The holds that `JobStatus.state` already shows."""
 
 _logger = logging.getLogger(__name__)
 
@@ -127,8 +133,8 @@ class Job:
         stand_by: Called while another node is the leader.
         run_now: Schedules all postponed work to run immediately. Called when an operator starts the
             job.
-        blocked_by: Returns the reason why the job cannot do its work yet, or an empty string. A
-            step that ends with such a reason does not count as a success.
+        holds: Returns the work that the job is leaving undone. A step that ends with a hold does
+            not count as a success. A hold with the reason `FAILING` makes the step a failure.
     """
 
     name: JobName
@@ -145,7 +151,7 @@ class Job:
     prepare: Callable[[], Awaitable[None]] | None = None
     stand_by: Callable[[], None] = lambda: None
     run_now: Callable[[], None] = lambda: None
-    blocked_by: Callable[[], str] = lambda: ""
+    holds: Callable[[], Iterable[Hold]] = tuple
 
     @property
     def title(self) -> str:
@@ -211,6 +217,23 @@ class _JobRun:
         self.last_error = ""
         self.last_error_ms: int | None = None
         self.next_run_ms: int | None = None
+        self.stopped_by: Hold | None = None  # The hold or error that ended the last step.
+        self.holds: dict[tuple[HoldReason, str], HoldStatus] = {}
+
+    def update_holds(self, now_ms: int) -> None:
+        """Collects the current holds. A hold keeps its start time while its keys change."""
+        found: list[Hold] = []
+        if self.state is JobState.PAUSED:
+            found.append(Hold(HoldReason.PAUSED, "an operator or a recovery has paused the job"))
+        elif self.state is not JobState.ELSEWHERE:
+            found += self.job.holds()
+            found += () if self.stopped_by is None else (self.stopped_by,)
+        previous, self.holds = self.holds, {}
+        for hold in found:
+            place = hold.reason, hold.bucket
+            since_ms = min(previous[place].since_ms, now_ms) if place in previous else now_ms
+            command = hold.reason.command(self.job.name)
+            self.holds[place] = HoldStatus(hold.reason, hold.scope, since_ms, hold.detail, command)
 
     def wake(self) -> None:
         """Interrupts the current pause."""
@@ -231,7 +254,8 @@ class _JobRun:
             self.last_error,
             self.last_error_ms,
             self.next_run_ms,
-            "" if self.state is JobState.PAUSED else self.job.blocked_by(),
+            next((each.detail for each in self.holds.values() if each.reason not in _STATES), ""),
+            tuple(self.holds.values()),
         )
 
 
@@ -242,6 +266,7 @@ class Runner:
         self._ports = ports
         self._runs: list[_JobRun] = []
         self._switches: JobControls | None = None
+        self._reported_holds: set[tuple[JobName, HoldReason]] = set()
 
     def run(self, job: Job) -> Coroutine[None, None, NoReturn]:
         """Returns a coroutine that runs a job forever. Spawn it as an essential task."""
@@ -262,7 +287,20 @@ class Runner:
                 self._check_switches()
             except OperatingError as error:
                 error_reporter.report(error)
+            self._report_holds()
             await self._ports.tasks.sleep(SWITCHES_POLL_S)
+
+    def _report_holds(self) -> None:
+        now_ms = self._ports.clock.wall_ms()
+        ages_ms = dict.fromkeys(self._reported_holds, 0)
+        for run in self._runs:
+            run.update_holds(now_ms)
+            for (reason, _), hold in run.holds.items():
+                series = run.job.name, reason
+                ages_ms[series] = max(ages_ms.get(series, 0), now_ms - hold.since_ms)
+        for series, age_ms in sorted(ages_ms.items()):
+            self._ports.observer.held(*series, age_ms / _MS_PER_S)
+        self._reported_holds = {series for series, age_ms in ages_ms.items() if age_ms}
 
     def _check_switches(self) -> None:
         with self._ports.index.snapshot() as snapshot:
@@ -285,14 +323,16 @@ class Runner:
     async def _run(self, run: _JobRun) -> NoReturn:
         await self._pause(run, run.job.initial_delay_s)
         while True:
-            await self._pause(run, await self._run_once(run))
+            pause_s = await self._run_once(run)
+            run.update_holds(self._ports.clock.wall_ms())
+            await self._pause(run, pause_s)
 
     async def _run_once(self, run: _JobRun) -> float:
         """Runs a step unless the job is paused or belongs on another node.
 
         Returns the number of seconds to wait before the next step.
         """
-        job, now_ms = run.job, self._ports.clock.wall_ms
+        job = run.job
         is_requested, run.is_requested = run.is_requested, False
         try:
             if self._switches is None:
@@ -304,7 +344,7 @@ class Runner:
                 await job.prepare()
                 run.is_prepared = True
             if job.leader_only and not await self._is_leader():
-                run.state = JobState.ELSEWHERE
+                run.state, run.stopped_by = JobState.ELSEWHERE, None
                 job.stand_by()
                 return job.leader_poll_s
             if self._is_paused(run):  # The job was paused during the leader check.
@@ -313,20 +353,35 @@ class Runner:
             if is_requested:
                 job.run_now()
             result = await self._step(job)
-        except OperatingError as error:
-            run.state, run.last_error, run.last_error_ms = JobState.FAILING, str(error), now_ms()
-            self._ports.observer.failed(job.name)
+        except HeldError as error:
+            run.state, run.stopped_by = JobState.WAITING, error.hold
             run.error_reporter.report(error)
             return self._retry_s(run, error)
-        run.retry_s = job.retry_s
+        except OperatingError as error:
+            run.stopped_by = Hold(HoldReason.FAILING, str(error))
+            self._record_failure(run, str(error))
+            run.error_reporter.report(error)
+            return self._retry_s(run, error)
+        self._record_result(run, result)
+        return result.pause_s
+
+    def _record_result(self, run: _JobRun, result: StepResult) -> None:
+        run.retry_s, run.stopped_by = run.job.retry_s, None
         run.done_count += result.done_count
         run.progress = result.progress
-        if not job.blocked_by():
-            run.last_success_ms = now_ms()
-            self._ports.observer.succeeded(job.name, run.last_success_ms)
         if result.pause_s:
             run.state = JobState.COMPLETE if result.pause_s == math.inf else JobState.WAITING
-        return result.pause_s
+        holds = list(run.job.holds())
+        if failures := [each.detail for each in holds if each.reason is HoldReason.FAILING]:
+            self._record_failure(run, failures[0])
+        elif not holds:
+            run.last_success_ms = self._ports.clock.wall_ms()
+            self._ports.observer.succeeded(run.job.name, run.last_success_ms)
+
+    def _record_failure(self, run: _JobRun, error: str) -> None:
+        run.state, run.last_error = JobState.FAILING, error
+        run.last_error_ms = self._ports.clock.wall_ms()
+        self._ports.observer.failed(run.job.name)
 
     async def _step(self, job: Job) -> StepResult:
         now_s = self._ports.clock.monotonic_s

@@ -33,6 +33,17 @@ class ObjectRef(Record, frozen=True):
     version: VersionName | None = None
 
 
+class HistoryPosition(Record, frozen=True):
+    """A position among a key's versions, which are followed by the key's tombstones.
+
+    Attributes:
+        suffix: the lowest row key to read, without the prefix that identifies the object key.
+    """
+
+    is_in_tombstones: bool = False
+    suffix: bytes = b""
+
+
 class KeyRequest(Record, frozen=True):
     """Requests the current state of some objects in one bucket.
 
@@ -41,6 +52,8 @@ class KeyRequest(Record, frozen=True):
         with_data: whether the reply includes the bodies of small objects.
         wanted: the large object versions that the receiver should start sending to the requesting
             region.
+        history_from: requests all versions and tombstones of the keys instead, starting at this
+            position in the first key (`rucket.service.geo.key_histories`).
     """
 
     batch: Batch
@@ -48,6 +61,7 @@ class KeyRequest(Record, frozen=True):
     objects: Annotated[tuple[ObjectRef, ...], msgspec.Meta(max_length=OBJECTS_PER_REQUEST_MAX)]
     with_data: bool = False
     wanted: Annotated[tuple[ObjectRef, ...], msgspec.Meta(max_length=OBJECTS_PER_REQUEST_MAX)] = ()
+    history_from: HistoryPosition | None = None
 
 
 class KeyReply(Record, frozen=True):
@@ -60,12 +74,15 @@ class KeyReply(Record, frozen=True):
             the request's list.
         home_region: the bucket's home region according to the receiver, read after the merge. Empty
             if the receiver has no such bucket.
+        history_next: where the first key that `batch` does not cover continues. None if the request
+            had no `history_from`, or if the receiver's release ignores that field.
     """
 
     results: tuple[Result, ...]
     batch: Batch
     object_count: int
     home_region: str
+    history_next: HistoryPosition | None = None
 
 
 class ConditionalWrite(Record, frozen=True):

@@ -10,6 +10,8 @@ from rucket.observe.metric_factory import counter, gauge
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from rucket.model.holds import HoldReason
+
 
 _MS_PER_S: Final = 1000
 
@@ -35,6 +37,15 @@ class JobMetrics:
         self._paused = gauge(
             "rucket_job_paused", "1 if the background job is paused, otherwise 0.", "job"
         )
+        self._held = gauge(
+            "rucket_job_held_seconds",
+            "Time for which a background job has been held, paused or failing, by reason. 0 once "
+            "the hold has ended. The `command` label names the command to run.",
+            "job",
+            "reason",
+            "command",
+            mode="livemostrecent",
+        )
 
     def begins(self, name: str) -> None:
         """Initializes a job's series to zero, so that alerts can use them."""
@@ -53,6 +64,10 @@ class JobMetrics:
     def paused(self, name: str, *, is_paused: bool) -> None:
         """Records whether the job is paused."""
         self._paused.labels(name).set(is_paused)
+
+    def held(self, name: str, reason: HoldReason, duration_s: float) -> None:
+        """Records the age of a job's oldest hold with a reason, or 0 if no such hold remains."""
+        self._held.labels(name, reason.value, reason.command(name)).set(duration_s)
 
 
 class GarbageMetrics:

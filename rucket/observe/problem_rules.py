@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.holds import HoldReason
 from rucket.observe.conditions import (
     above,
     both,
@@ -44,6 +45,14 @@ _HOUR: Final = 60 * _MINUTE
 _CRITICAL: Final = Severity.CRITICAL
 _WARNING: Final = Severity.WARNING
 _CLOCK_DEVIATION_S_MAX: Final = 0.5
+
+_HELD: Final = "rucket_job_held_seconds"
+_ROUTINE_HOLDS: Final = (
+    HoldReason.BACKUP_RUNNING,
+    HoldReason.READS_OPEN,
+    HoldReason.IMPORT_UNFINISHED,
+)
+"""The holds that last for hours on a healthy server."""
 
 NODE_DOWN: Final = "RucketNodeDown"
 """The alert for an unresponsive node. It is raised by the node that collects the problems."""
@@ -165,6 +174,19 @@ RULES: Final = (
         above("rucket_encryption_missing_master_keys", 0),
         "A master key is missing",
         "This node cannot decrypt some stored objects. The number of missing keys is {count}.",
+    ),
+    Rule(
+        "RucketJobHeld",
+        _WARNING,
+        30 * _MINUTE,
+        either(
+            above(_HELD, 0, reason=(HoldReason.PAUSED,)),
+            # A leader election interrupts most jobs for a few seconds.
+            above(_HELD, 15, reason=tuple(it for it in HoldReason if it not in _ROUTINE_HOLDS)),
+            above(_HELD, 24 * _HOUR, reason=_ROUTINE_HOLDS),
+        ),
+        "Job {job} on node {here} is leaving work undone ({reason})",
+        "The job has been in this state for {duration}. Run `{command}`.",
     ),
     Rule(
         "RucketLifecycleWaiting",

@@ -134,6 +134,13 @@ RUNBOOKS: Final = {
         "Run `rucket admin master-key list` to find the missing key.",
         "Add the key to `storage.encryption.previous_keys`, and restart the node.",
     ),
+    "RucketJobHeld": _runbook(
+        "jobs.md#when-a-job-is-held",
+        "Run `rucket admin job list`, which shows the reason, scope and start of each hold.",
+        "If the job is paused, resume it with `rucket admin job resume NAME`.",
+        "If the job is failing, fix the cause of the listed error. The job retries automatically.",
+        "For any other reason, run the listed command. The manual has the action for each reason.",
+    ),
     "RucketLifecycleWaiting": _runbook(
         "jobs.md#when-lifecycle-rules-wait",
         "Run `rucket admin job list`, which shows what the `lifecycle` job is waiting for.",

@@ -52,6 +52,7 @@ class ClusterView(msgspec.Struct, frozen=True):
             is no newer version.
         out: the nodes that have been down for so long that peers store their replicas.
         maintenance: the end of each node's maintenance window, in Unix milliseconds.
+        deletions_held_by: the reason that jobs must not delete data. Empty if they may.
     """
 
     node: str
@@ -64,6 +65,7 @@ class ClusterView(msgspec.Struct, frozen=True):
     upgrade: str = ""
     out: tuple[str, ...] = ()
     maintenance: dict[str, int] = {}
+    deletions_held_by: str = ""
 
     @property
     def uses_raft(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import Protocol
+from typing import Final, Protocol
 
 import msgspec
 
@@ -37,6 +37,42 @@ class JobName(enum.StrEnum):
     REBALANCE = "rebalance"
     RE_ENCODING = "re-encoding"
 
+    @property
+    def deletes_data(self) -> bool:
+        """Whether the job can destroy blobs or backups that the current metadata does not need."""
+        return _DELETES_DATA[self]
+
+
+_DELETES_DATA: Final = {
+    JobName.GARBAGE: True,
+    JobName.ORPHANS: True,
+    JobName.MISSED_DELETIONS: False,  # It only repeats deletions that have taken place.
+    JobName.COMPACTION: True,
+    JobName.DRAIN: False,
+    JobName.CHECKPOINTS: False,
+    JobName.HISTORY: False,  # It leaves the blobs to `garbage`.
+    JobName.KEY_ROTATION: False,
+    JobName.LIFECYCLE: True,
+    JobName.SCRUB: False,
+    JobName.EVENTS: False,
+    JobName.NOTIFICATIONS: False,
+    JobName.ACCESS_LOGS: False,
+    JobName.AUDIT: False,
+    JobName.BACKUP: True,
+    JobName.BUCKET_REPLICATION: False,
+    JobName.REPLICATION_TARGETS: False,
+    JobName.REGION_REPLICATION: False,
+    JobName.REGION_COMPARISON: False,
+    JobName.REPAIR: False,
+    JobName.SURPLUS: True,
+    JobName.ABSENT_REPLICAS: False,
+    JobName.REBALANCE: False,
+    JobName.RE_ENCODING: False,
+}
+
+DELETING_JOBS: Final = tuple(name for name in JobName if name.deletes_data)
+"""A job that is missing from the table above fails the import of this module."""
+
 
 @enum.unique
 class JobState(enum.StrEnum):
@@ -57,6 +93,22 @@ class JobState(enum.StrEnum):
     """The job has no more work until the server restarts."""
 
 
+class HoldStatus(msgspec.Struct, frozen=True):
+    """A hold on a job (`rucket.model.holds`).
+
+    Attributes:
+        reason: a `HoldReason`. A node with a newer release may report other values.
+        since_ms: when this node first saw the hold.
+        command: the command that ends the hold, or that shows what to repair.
+    """
+
+    reason: str
+    scope: str
+    since_ms: int
+    detail: str
+    command: str
+
+
 class JobStatus(msgspec.Struct, frozen=True):
     """The status of a job on a node.
 
@@ -71,6 +123,7 @@ class JobStatus(msgspec.Struct, frozen=True):
         last_error: the error from the last failed run. Empty if no run has failed since startup.
         next_run_ms: the time of the next run, or None if no run is scheduled.
         blocked_by: the reason why the job cannot do its work yet. Empty if it is not blocked.
+        holds: all work that the job is leaving undone, including after a pause or a failure.
     """
 
     name: str
@@ -85,6 +138,7 @@ class JobStatus(msgspec.Struct, frozen=True):
     last_error_ms: int | None = None
     next_run_ms: int | None = None
     blocked_by: str = ""
+    holds: tuple[HoldStatus, ...] = ()
 
 
 class Jobs(Protocol):

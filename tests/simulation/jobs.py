@@ -36,6 +36,9 @@ class _Witness:
     def failed(self, name: str) -> None:
         """See `JobMetrics.failed`."""
 
+    def held(self, name: str, reason: str, duration_s: float) -> None:
+        """See `JobMetrics.held`."""
+
     def paused(self, name: str, *, is_paused: bool) -> None:
         """See `JobMetrics.paused`."""
         (self.paused_names.add if is_paused else self.paused_names.discard)(name)

@@ -113,6 +113,7 @@ def _print(response: dict[str, Any], output: Format) -> None:
     for row in rows:
         if reason := row.get("blocked_by"):
             typer.echo(f"Job {row['title']} is waiting, because {reason}.")
+    _print_holds(rows)
     for node, jobs in response["nodes"].items():
         if jobs is None:
             typer.echo(
@@ -120,6 +121,22 @@ def _print(response: dict[str, Any], output: Format) -> None:
                 "version of Rucket",
                 err=True,
             )
+
+
+def _print_holds(jobs: list[dict[str, Any]]) -> None:
+    rows = [{**job, **hold} for job in jobs for hold in job.get("holds", ())]
+    if not rows:
+        return
+    columns: dict[str, Column] = {
+        "HELD JOB": "title",
+        "NODE": "node",
+        "REASON": "reason",
+        "SCOPE": "scope",
+        "SINCE": lambda each: format_timestamp(each["since_ms"]),
+        "COMMAND": "command",
+    }
+    typer.echo()
+    print_table(sorted(rows, key=itemgetter("title", "node")), columns)
 
 
 def _format_progress(job: dict[str, Any]) -> str:

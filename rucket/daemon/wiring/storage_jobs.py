@@ -27,6 +27,7 @@ from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.master_key_watch import MasterKeyWatch
 from rucket.jobs.scrub_findings import FindingKind
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.model.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
 from rucket.observe.job_metrics import (
     BackupMetrics,
@@ -79,11 +80,15 @@ def build_garbage_job(settings: Settings, ports: JobPorts) -> Job:
         )
     collector = GarbageCollector(ports.context, lowest_watermark_hlc)
 
+    backup = [Hold(HoldReason.BACKUP_RUNNING, "a running backup may still need deleted data")]
+    is_open = True
+
     async def collect() -> int:
+        nonlocal is_open
         with ports.resources.try_lock_for_gc() as is_open:
             return await collector.step() if is_open else 0
 
-    return garbage_job(collect)
+    return garbage_job(collect, holds=lambda: collector.holds() if is_open else backup)
 
 
 def build_lifecycle_job(settings: Settings, ports: JobPorts, streams: Sequence[StreamParts]) -> Job:

@@ -15,23 +15,13 @@ from rucket.database.history import contains
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import Mark, Status, stored_key
 from rucket.ports.index import Table
-from rucket.ports.jobs import JobName
+from rucket.ports.jobs import DELETING_JOBS
 from rucket.recovery.database.stopped_node import DatabaseChangedError
 from rucket.state.job_controls import paused_key
 
 if TYPE_CHECKING:
     from rucket.ports.database import Head
     from rucket.recovery.database.stopped_node import StoppedNode
-
-PAUSED_JOBS: Final = (
-    JobName.ORPHANS,
-    JobName.GARBAGE,
-    JobName.COMPACTION,
-    JobName.SURPLUS,
-    JobName.LIFECYCLE,
-    JobName.BACKUP,
-)
-"""The jobs that could destroy the blobs of lost writes, or the backups that contain them."""
 
 _LINEAGE_SIZE_BYTES: Final = ID_SIZE_BYTES // 2
 
@@ -61,7 +51,8 @@ def recover(node: StoppedNode, *, is_confirmed: bool) -> str:
     if head.status is Status.ROLLED_BACK or head.mark.cluster_id <= bound.cluster_id:
         head = _begin_history(node, bound, head)
     if head.status is Status.LOADING:
-        pauses = {stored_key(Table.STREAMS, paused_key(job)): (b"", b"") for job in PAUSED_JOBS}
+        # These jobs could destroy the blobs of lost writes, or the backups that contain them.
+        pauses = {stored_key(Table.STREAMS, paused_key(job)): (b"", b"") for job in DELETING_JOBS}
         if not (
             node.database.load(head.mark.cluster_id, pauses)
             and node.database.replace_head(head, head.mark, Status.ACTIVE)
@@ -71,7 +62,7 @@ def recover(node: StoppedNode, *, is_confirmed: bool) -> str:
     write_binding(node.directory.disk, node.directory.database_binding, head.mark)
     return (
         f"Node {node.name} accepts the database's state. Run this command on every node, and "
-        f"start the nodes. The recovery has paused these jobs: {', '.join(PAUSED_JOBS)}."
+        f"start the nodes. The recovery has paused these jobs: {', '.join(DELETING_JOBS)}."
     )
 
 

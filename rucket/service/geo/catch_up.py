@@ -8,28 +8,39 @@ read barrier across regions:
    no progress during a full sync, and none beyond a version that it has yet to deliver.
 3. The local record of the stream's position has reached the barrier too. The sender's report alone
    is too optimistic if this region has lost data.
+
+A stream may never reach the barrier, for example because this region's disks are full. Its region
+then counts as lagging, and the job must ask that region about each key before it acts
+(`rucket.service.geo.key_histories`). Earlier releases cannot respond, so the job waits for them.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
+from rucket.model.holds import HeldError, HoldReason
+from rucket.model.key_messages import HistoryPosition, KeyRequest, ObjectRef
 from rucket.model.region_messages import BARRIER, Batch
+from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import awaited_regions
 from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
 from rucket.service.geo.incoming import RECEIVED_PREFIX
+from rucket.service.geo.key_histories import Differences
 from rucket.service.geo.restoring import is_restoring
 from rucket.service.geo.watermarks import replicated_from_region
+from rucket.state.commands import MergeAccessKey
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
+    from rucket.model.records import BucketInfo
     from rucket.model.region_messages import RegionHandshake
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
@@ -48,6 +59,9 @@ REUSE_S_MAX: Final = 60.0
 COMMIT_S_MAX: Final = 5.0
 """How long a command may take to reach the log after its confirmation can no longer be reused."""
 
+PATIENCE_S: Final = 2.0
+"""How long a barrier is awaited before its region counts as lagging."""
+
 _CALL_TIMEOUT_S: Final = 10.0
 _POLL_S_MIN: Final = 0.05
 _POLL_S_MAX: Final = 1.0
@@ -55,7 +69,7 @@ _EXTENSIONS_MAX: Final = 3
 _MS_PER_S: Final = 1000
 
 
-class IncompleteStateError(OperatingError):
+class IncompleteStateError(HeldError):
     """This node may lack changes that have been acknowledged. The message gives the reason."""
 
 
@@ -64,14 +78,18 @@ class Confirmation:
     """Evidence that this node has caught up. Without other regions, the fields are 0 or empty.
 
     Attributes:
-        hlc: Every change that has not arrived yet has a later timestamp.
+        hlc: Every change that has not arrived yet has a later timestamp, or is in a lagging region.
         deadline_ms: The latest log time at which a command may rely on this evidence.
         delivered: For each region, the timestamp up to which all regions have its changes.
+        lagging: The regions that must be asked about each key with `CatchUp.differences`.
+        queryable: The regions whose release can be asked, which include the lagging regions.
     """
 
     hlc: int = 0
     deadline_ms: int = 0
     delivered: dict[str, int] = field(default_factory=dict)
+    lagging: tuple[str, ...] = ()
+    queryable: tuple[str, ...] = ()
 
 
 class CatchUp:
@@ -96,14 +114,15 @@ class CatchUp:
         self._tasks = tasks
         self._timeout_s = TIMEOUT_S_MIN
         self._last = Confirmation()
-        self._reusable_until_s = 0.0
+        self._reusable_until_s = self._extensible_s = 0.0
 
     def discard(self) -> None:
         """Discards the last confirmation, so that the next one covers all changes up to now."""
         self._last = Confirmation()
 
     async def confirm(self, after_hlc: int = 0) -> Confirmation:
-        """Waits until this node has caught up, and has all changes up to and beyond `after_hlc`.
+        """Waits until this node has all changes up to and beyond `after_hlc`, except for the
+        changes in lagging regions.
 
         Raises:
             IncompleteStateError: This cannot be confirmed at the moment.
@@ -114,6 +133,58 @@ class CatchUp:
             self._last = await self._pass_barriers(after_hlc)
         return self._last
 
+    async def differences(
+        self, name: str, bucket: BucketInfo, keys: Sequence[str], tombstones_of: Collection[str]
+    ) -> Differences:
+        """Compares a bucket's settings and some keys with a region. Call `confirm` first.
+
+        Args:
+            keys: At most `OBJECTS_PER_REQUEST_MAX` keys.
+
+        Raises:
+            IncompleteStateError: The region does not respond.
+        """
+        context, found = self._context, Differences()
+        region = next(each for each in self._regions if each.name == name)
+        empty, position = Batch(context.settings.region, (), ()), HistoryPosition()
+        refs = tuple(map(ObjectRef, keys))
+        while True:
+            started_s = context.clock.monotonic_s()
+            request = KeyRequest(empty, bucket.name, refs, history_from=position)
+            reply = await _call(self._tasks, name, region.read_keys, request)
+            if (
+                reply is None
+                or reply.history_next is None
+                or reply.batch.region != name
+                or (refs and not reply.object_count and reply.history_next == position)
+            ):
+                raise IncompleteStateError(
+                    HoldReason.REGION_UNAVAILABLE,
+                    f"region {name} did not report the state of bucket {bucket.name}. Run `rucket "
+                    "geo status`",
+                )
+            await context.index.query(found.add_page, bucket, reply.batch, tombstones_of)
+            refs, position = refs[reply.object_count :], reply.history_next
+            self._extend(context.clock.monotonic_s() - started_s, is_long=bool(refs))
+            if not refs:
+                return found
+
+    @property
+    def confirmation(self) -> Confirmation:
+        """The last confirmation, whose deadline `differences` may have extended."""
+        return self._last
+
+    def _extend(self, duration_s: float, *, is_long: bool) -> None:
+        """Keeps the confirmation valid while pages are read, and for as long again.
+
+        Reading a long history also extends the reuse, so that the job gets to act on the result.
+        """
+        extra_s = min(2 * min(duration_s, _CALL_TIMEOUT_S), self._extensible_s)
+        self._extensible_s -= extra_s
+        self._reusable_until_s += extra_s if is_long else 0.0
+        deadline_ms = self._last.deadline_ms + round(extra_s * _MS_PER_S)
+        self._last = replace(self._last, deadline_ms=deadline_ms)
+
     async def _check_local_state(self) -> None:
         context = self._context
         if context.cluster is not None:
@@ -121,52 +192,63 @@ class CatchUp:
                 await context.cluster.read_barrier()
             except OperatingError as error:
                 raise IncompleteStateError(
-                    f"this node cannot confirm that its index is up to date: {error}"
+                    HoldReason.NO_QUORUM,
+                    f"this node cannot confirm that its index is up to date: {error}",
                 ) from error
         if peers := unconfigured_peers(context, self._rejoin_ms):
             raise IncompleteStateError(
+                HoldReason.REGIONS_UNCONFIGURED,
                 f"the [geo] settings are missing, and region {peers[0]} may have changed rules or "
                 "objects. Restore the settings. To leave the other regions permanently, start once "
-                "with only this region in geo.regions"
+                "with only this region in geo.regions",
             )
         with context.index.snapshot() as snapshot:
             if is_restoring(snapshot):
                 raise IncompleteStateError(
-                    "a restore has not finished. If it was interrupted, run `rucket restore` again"
+                    HoldReason.RESTORE_UNFINISHED,
+                    "a restore has not finished. If it was interrupted, run `rucket restore` again",
                 )
             if self._regions and not joined_region_name(snapshot):
                 raise IncompleteStateError(
-                    "this region has not joined the other regions. Run `rucket geo join`"
-                )
-            if awaited := awaited_regions(snapshot, context.settings.other_regions):
-                raise IncompleteStateError(
-                    f"region {awaited[0]} may have changes from a lost region that have not "
-                    "arrived yet. Run `rucket geo verify`"
+                    HoldReason.NOT_JOINED,
+                    "this region has not joined the other regions. Run `rucket geo join`",
                 )
 
     async def _pass_barriers(self, after_hlc: int) -> Confirmation:
         clock = self._context.clock
         started_s, pause_s = clock.monotonic_s(), _POLL_S_MIN
+        was_lagging = self._last.lagging
         barriers = [_Barrier(self._context, self._tasks, each, after_hlc) for each in self._regions]
         awaited = barriers
         while awaited:
             slowest = awaited[0].name
             awaited = [barrier for barrier in awaited if not await barrier.has_passed()]
+            is_overdue = clock.monotonic_s() - started_s >= PATIENCE_S
+            for barrier in awaited:
+                is_hopeless = is_overdue or barrier.is_incomplete or barrier.name in was_lagging
+                barrier.is_lagging = is_hopeless and barrier.is_queryable and barrier.is_placed
+            awaited = [barrier for barrier in awaited if not barrier.is_lagging]
             await self._check_local_state()
             # Success can come too late as well, because this process may have been frozen.
             if clock.monotonic_s() - started_s > self._timeout_s:
                 self._timeout_s = min(2 * self._timeout_s, TIMEOUT_S_MAX)
                 raise IncompleteStateError(
+                    HoldReason.REGION_BEHIND,
                     f"changes from region {slowest} have not arrived yet. Run `rucket geo status` "
-                    "in that region"
+                    "in that region",
                 )
             if awaited:
                 await self._context.tasks.sleep(pause_s)
                 pause_s = min(2 * pause_s, _POLL_S_MAX)
+        if any(barrier.is_lagging for barrier in barriers):
+            # Without an incoming stream, an idle log would never pass `after_hlc`.
+            barrier_command = MergeAccessKey(new_commit_id(self._context), "", None, 0)
+            await self._context.commits.commit(barrier_command)
         duration_s = clock.monotonic_s() - started_s
         self._timeout_s = min(max(4 * duration_s, TIMEOUT_S_MIN), TIMEOUT_S_MAX)
         reuse_s = min(max(duration_s, REUSE_S_MIN), REUSE_S_MAX)
         self._reusable_until_s = clock.monotonic_s() + reuse_s
+        self._extensible_s = 2 * REUSE_S_MAX
         return self._confirmation(barriers, reuse_s + COMMIT_S_MAX)
 
     def _confirmation(self, barriers: Sequence[_Barrier], valid_s: float) -> Confirmation:
@@ -178,12 +260,14 @@ class CatchUp:
         # The log's clock stays ahead of a wall clock that has stepped back.
         now_ms = max(context.clock.wall_ms(), physical_ms_of(applied_hlc))
         return Confirmation(
-            min(applied_hlc, *(barrier.sent[local] for barrier in barriers)),
+            min(applied_hlc, *(barrier.covered_hlc for barrier in barriers)),
             now_ms + round(valid_s * _MS_PER_S),
             {
                 source: min(progress.get(target, 0) for target in sent if target != source)
                 for source, progress in sent.items()
             },
+            tuple(barrier.name for barrier in barriers if barrier.is_lagging),
+            tuple(barrier.name for barrier in barriers if barrier.is_queryable),
         )
 
 
@@ -192,6 +276,7 @@ class _Barrier:
 
     Attributes:
         sent: The other region's latest report of its progress (`RegionHandshake.told`).
+        is_incomplete: Whether this region may lack changes that precede that progress.
     """
 
     def __init__(
@@ -199,6 +284,7 @@ class _Barrier:
     ) -> None:
         self.name = region.name
         self.sent: dict[str, int] = {}
+        self.is_queryable = self.is_incomplete = self.is_lagging = False
         self._context = context
         self._tasks = tasks
         self._region = region
@@ -206,11 +292,22 @@ class _Barrier:
         self._placed_hlc: int | None = None
         self._extension_count = 0
 
+    @property
+    def is_placed(self) -> bool:
+        """Whether every later change in the other region is newer than the requested timestamp."""
+        return (self._placed_hlc or 0) >= self._target_hlc
+
+    @property
+    def covered_hlc(self) -> int:
+        """See `Confirmation.hlc`."""
+        local = self._context.settings.region
+        return (self._placed_hlc or 0) if self.is_lagging else self.sent[local]
+
     async def has_passed(self) -> bool:
         """Places the barrier if necessary, and returns whether it has arrived."""
         local = self._context.settings.region
         handshake = await self._handshake()
-        sent_hlc = self.sent[local]
+        sent_hlc = 0 if self.is_incomplete else self.sent[local]
         if self._placed_hlc is not None and sent_hlc >= self._target_hlc:
             # A bucket's settings may have changed while the barrier was waiting in a backlog.
             epoch = handshake.authorization_epoch
@@ -220,7 +317,8 @@ class _Barrier:
             self._target_hlc = epoch
         # An idle log reaches the target only through another entry.
         if self._placed_hlc is None or self._placed_hlc < self._target_hlc:
-            response = await self._call(self._region.send_changes, Batch(local, (), (BARRIER,)))
+            batch = Batch(local, (), (BARRIER,))
+            response = await _call(self._tasks, self.name, self._region.send_changes, batch)
             if self._placed_hlc is None:
                 # Earlier releases commit the barrier, but do not report its timestamp.
                 estimate = max((handshake.wall_ms + 1) << LOGICAL_BITS, sent_hlc + 1)
@@ -231,31 +329,42 @@ class _Barrier:
     async def _handshake(self) -> RegionHandshake:
         """Returns the other region's report, after checking it against the local record."""
         context, local = self._context, self._context.settings.region
-        handshake = await self._call(self._region.handshake, local)
+        handshake = await _call(self._tasks, self.name, self._region.handshake, local)
         if handshake.region != self.name or not handshake.joined_as:
             raise IncompleteStateError(
-                f"region {self.name} has not joined the deployment. Run `rucket geo status`"
+                HoldReason.REGION_UNAVAILABLE,
+                f"region {self.name} has not joined the deployment. Run `rucket geo status`",
             )
         if context.cluster is not None:
             await context.cluster.read_barrier()
         with context.index.snapshot() as snapshot:
             received = stream_position(snapshot, RECEIVED_PREFIX + self.name)
+            is_uncompared = self.name in awaited_regions(snapshot, context.settings.other_regions)
         self.sent = handshake.told
-        if local not in self.sent or received is None or received.hlc < self.sent[local]:
+        self.is_queryable = handshake.cluster_version >= HOLDS_VERSION
+        is_filling = local not in self.sent or received is None or received.hlc < self.sent[local]
+        self.is_incomplete = is_uncompared or is_filling
+        if is_uncompared and not self.is_queryable:
             raise IncompleteStateError(
+                HoldReason.REGIONS_UNCOMPARED,
+                f"region {self.name} may have changes from a lost region that have not arrived "
+                "yet. Run `rucket geo verify`",
+            )
+        if is_filling and not self.is_queryable:
+            raise IncompleteStateError(
+                HoldReason.REGION_BEHIND,
                 f"region {self.name} has not finished backfilling this region. Run `rucket geo "
-                "status` in that region"
+                "status` in that region",
             )
         return handshake
 
-    async def _call(self, method: Callable[[Any], T], argument: object) -> T:
-        try:
-            return await self._tasks.within(
-                _CALL_TIMEOUT_S, self._tasks.run_blocking(method, argument)
-            )
-        except (OperatingError, TimeoutError) as error:
-            raise IncompleteStateError(
-                f"region {self.name} is unavailable and may have changed rules or objects "
-                f"({str(error) or 'timed out'}). Bring the region back, or remove it from "
-                "geo.regions"
-            ) from error
+
+async def _call(tasks: Tasks, region: str, method: Callable[[Any], T], argument: object) -> T:
+    try:
+        return await tasks.within(_CALL_TIMEOUT_S, tasks.run_blocking(method, argument))
+    except (OperatingError, TimeoutError) as error:
+        raise IncompleteStateError(
+            HoldReason.REGION_UNAVAILABLE,
+            f"region {region} is unavailable and may have changed rules or objects "
+            f"({str(error) or 'timed out'}). Bring the region back, or remove it from geo.regions",
+        ) from error

@@ -26,6 +26,7 @@ from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyReply, KeyRequ
 from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.key_histories import read_histories
 from rucket.service.geo.key_state import newest_versions, removals_of, state_of
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
 from rucket.service.geo.peers import majority_of, reach_quorum
@@ -222,6 +223,8 @@ class KeySync:
         context = self._context
         if context.cluster is not None:
             await context.cluster.read_barrier()
+        if request.history_from is not None:
+            return await context.index.query(read_histories, context.settings.region, request)
         results = tuple(result for _, result in await self._merge(request.batch))
         changes: list[Change] = []
         ends = []

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.cluster.log import snapshot_install
 from rucket.daemon.wiring import checkpoints
-from rucket.jobs import key_rotation, lifecycle_actions
+from rucket.jobs import key_rotation, lifecycle_holds
 from rucket.jobs.region_comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.region_messages import SentVersion
@@ -67,7 +67,7 @@ def _assume_complete_state(patch):
         return Confirmation()
 
     patch(CatchUp, "confirm", confirm)
-    patch(lifecycle_actions, "may_lack_version", lambda *_: False)
+    patch(lifecycle_holds, "may_lack_version", lambda *_: False)
 
 
 def _never_compare(patch):

@@ -197,7 +197,7 @@ async def test_what_may_not_be_delivered_is_dropped_and_what_cannot_waits() -> N
     full = AccessLogDelivery(replace(node.gateway, blobs=FullBlobs()), spool, counts)
     with pytest.raises(StorageFullError):
         await full.step()
-    assert (counts.delivered_count, len(spool.files), counts.age_s) == (0, 2, 60)
+    assert (counts.delivered_count, len(spool.files), counts.age_s) == (1, 1, 60)
 
     delivery = AccessLogDelivery(node.gateway, spool, counts)
     await delivery.step()

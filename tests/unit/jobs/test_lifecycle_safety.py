@@ -150,13 +150,13 @@ async def test_the_job_reports_why_it_waits_and_resumes(sites, fault, reason):
     await job.step()
     sites.clock.now_ms += 100_000
     assert (await job.step()).pause_s < 10
-    assert reason in job.blocked_by()
+    assert [reason in each.detail for each in job.holds()] == [True]
     assert observer.waiting_s >= 100
     assert home.current() == name
 
     link.fault = ""
     assert (await job.step()).pause_s == 3600
-    assert (home.current(), job.blocked_by(), observer.waiting_s) == (None, "", 0)
+    assert (home.current(), job.holds(), observer.waiting_s) == (None, [], 0)
 
 
 @pytest.mark.parametrize("version", [4, 5, 6])

@@ -21,6 +21,7 @@ from rucket.jobs.runner import (
     until_idle,
 )
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
+from rucket.model.holds import Hold, HoldReason
 from rucket.ports.cluster import ClusterView
 from rucket.ports.jobs import JobName, JobState
 from rucket.state.job_controls import pause_job, start_job
@@ -54,6 +55,11 @@ class Seen:
 
     failed_names: list[str] = field(default_factory=list)
     paused_names: set[str] = field(default_factory=set)
+    held_s: dict[str, float] = field(default_factory=dict)
+
+    def held(self, _name: str, reason: str, duration_s: float) -> None:
+        """See `JobMetrics.held`."""
+        self.held_s[reason] = duration_s
 
     def begins(self, name: str) -> None:
         """See `JobMetrics.begins`."""
@@ -160,7 +166,8 @@ def test_a_job_that_yields_leaves_saturated_processors_to_requests(
 
 
 def test_a_blocked_job_reports_the_reason_and_no_success(world: World) -> None:
-    job = Job(name="any", step=world.step(2), retry_s=60, blocked_by=lambda: "a region is down")
+    hold = Hold(HoldReason.REGION_UNAVAILABLE, "a region is down")
+    job = Job(name="any", step=world.step(2), retry_s=60, holds=lambda: [hold])
     world.run(job, world.tasks.sleep(1))
     (status,) = world.runner.status()
     assert (status.blocked_by, status.last_success_ms) == ("a region is down", None)

@@ -44,6 +44,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     ],
     "DeviceFull": [("storage_device_free_bytes", 3, 2), ("storage_device_used_bytes", 97, 98)],
     "GarbageOld": [("garbage_oldest_age_seconds", 7 * 3600, 7 * 3600 + 1)],
+    "JobHeld": [("job_held_seconds reason=failing", 15, 16)],
     "LifecycleWaiting": [("lifecycle_waiting_seconds", 3600, 3601)],
     "DeviceUndrainable": [("storage_device_undrainable", 0, 1)],
     "DamageFound": [("scrub_errors_total", 0, 1)],

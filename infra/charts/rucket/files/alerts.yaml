@@ -138,6 +138,20 @@ groups:
       summary: Node {{ $labels.node }} lacks a master key
       description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
       runbook: docs/guides/encryption.md#missing-keys
+  - alert: RucketJobHeld
+    expr: |-
+      rucket_job_held_seconds{reason=~"backup-running|reads-open|import-unfinished"} > 86400
+      or
+      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|upgrade-unfinished|restore-unfinished|regions-unconfigured|not-joined|region-unavailable|region-behind|regions-uncompared|target-behind"} > 15
+      or
+      rucket_job_held_seconds{reason="paused"} > 0
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: Job {{ $labels.exported_job }} on node {{ $labels.node }} in region {{ $labels.region }} is leaving work undone ({{ $labels.reason }})
+      description: The job has been in this state for {{ $value | humanizeDuration }}. Run `{{ $labels.command }}`.
+      runbook: docs/guides/jobs.md#when-a-job-is-held
   - alert: RucketLifecycleWaiting
     expr: max by (region) (rucket_lifecycle_waiting_seconds) > 3600
     for: 5m

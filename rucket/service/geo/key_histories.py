@@ -1,0 +1,160 @@
+"""Finds out which keys another region has changed, without waiting for the data of the changes.
+
+A stream can be far behind, or stalled because this region's disks are full. A job that is about to
+delete data therefore asks the other region for all rows of the affected keys, and compares them
+with the local rows. Neither region stores anything, and the cost depends only on the number of
+requested keys, however large the backlog is.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.compatibility import COMPATIBILITY
+from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK, PLACEMENT
+from rucket.model.imports import IMPORT
+from rucket.model.key_messages import HistoryPosition, KeyReply
+from rucket.model.records import NULL_VERSION
+from rucket.model.region_messages import Batch, SentRemoval, SentVersion
+from rucket.model.replication import REPLICATION
+from rucket.ports.index import Table
+from rucket.state.object_versions import find_version
+from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
+from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.version_merging import MergeNeed, merge_need_of
+from rucket.state.tombstones import decode_history_key, history_key
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rucket.model.key_messages import KeyRequest
+    from rucket.model.records import BucketInfo, BucketState, VersionName
+    from rucket.ports.index import Snapshot
+
+ROWS_PER_PAGE: Final = 1000
+
+_SIZE_BYTES_MAX: Final = 256 * 1024
+"""Keeps a page within the timeout of its request, even on a slow link."""
+
+_DECIDING_CONFIGURATIONS: Final = (
+    LIFECYCLE,
+    PLACEMENT,
+    REPLICATION,
+    OBJECT_LOCK,
+    IMPORT,
+    COMPATIBILITY,
+)
+"""The configurations that determine whether data may be deleted."""
+
+
+def read_histories(snapshot: Snapshot, region: str, request: KeyRequest) -> KeyReply:
+    """Returns a page of the versions and tombstones of the requested keys, without any data."""
+    assert request.history_from is not None, "the request asks for histories"
+    state = bucket_state(snapshot, request.bucket_name)
+    page = _Page(snapshot, request.bucket_name, None if state is None else state.bucket)
+    position, count = request.history_from, 0
+    for ref in request.objects:
+        if (stopped_at := page.add_key(ref.key, position)) is not None:
+            position = stopped_at
+            break
+        position, count = HistoryPosition(), count + 1
+    batch = Batch(region, () if state is None else (state,), tuple(page.changes))
+    return KeyReply((), batch, count, "", position)
+
+
+class _Page:
+    def __init__(self, snapshot: Snapshot, name: str, bucket: BucketInfo | None) -> None:
+        self._snapshot = snapshot
+        self._name = name
+        self._bucket = bucket
+        self._size_bytes = 0
+        self.changes: list[SentVersion | SentRemoval] = []
+
+    def add_key(self, key: str, position: HistoryPosition) -> HistoryPosition | None:
+        """Adds a key's rows from a position onwards. Returns the next position if any remain."""
+        if self._is_full():
+            return position
+        if self._bucket is not None:
+            bucket_id = self._bucket.bucket_id
+            # Every page repeats the current version, which a deletion can move between the tables.
+            if (current := find_object(self._snapshot, bucket_id, key)) is not None:
+                self.changes.append(SentVersion(0, key, current))
+                self._size_bytes += len(OBJECT.encode(current))
+            if not position.is_in_tombstones:
+                prefix = versions_prefix(bucket_id, key)
+                if rest := self._add_rows(Table.OBJECT_VERSIONS, key, prefix, position.suffix):
+                    return HistoryPosition(suffix=rest)
+        suffix = position.suffix if position.is_in_tombstones else b""
+        rest = self._add_rows(Table.TOMBSTONES, key, history_key(self._name, key), suffix)
+        return HistoryPosition(is_in_tombstones=True, suffix=rest) if rest else None
+
+    def _add_rows(self, table: Table, key: str, prefix: bytes, suffix: bytes) -> bytes:
+        """Returns the suffix at which the next page starts, or nothing if all rows were added."""
+        rows = self._snapshot.scan(table, prefix + suffix, prefix_end(prefix), ROWS_PER_PAGE)
+        for row_key, value in rows:
+            self._size_bytes += len(row_key) + len(value)
+            if table is Table.TOMBSTONES:
+                removal = SentRemoval(*decode_history_key(row_key), TOMBSTONE.decode(value))
+                self.changes.append(removal)
+            else:
+                self.changes.append(SentVersion(0, key, OBJECT.decode(value)))
+            if self._is_full():
+                return row_key[len(prefix) :] + b"\0"
+        return b""
+
+    def _is_full(self) -> bool:
+        return len(self.changes) >= ROWS_PER_PAGE or self._size_bytes >= _SIZE_BYTES_MAX
+
+
+@dataclass(slots=True)
+class Differences:
+    """What another region knows about the keys of a bucket.
+
+    Attributes:
+        has_newer_settings: Whether a change to the bucket's settings has not arrived here.
+        changed_keys: The keys with a version, attribute or deletion that has not arrived here.
+        tombstones: The other region's tombstones, for the keys whose tombstones were requested.
+    """
+
+    has_newer_settings: bool = False
+    changed_keys: set[str] = field(default_factory=set)
+    tombstones: set[tuple[str, VersionName]] = field(default_factory=set)
+
+    def add_page(
+        self, snapshot: Snapshot, bucket: BucketInfo, page: Batch, tombstones_of: Collection[str]
+    ) -> None:
+        """Compares a page from `read_histories` with the local rows."""
+        local = bucket_state(snapshot, bucket.name)
+        self.has_newer_settings |= any(_is_newer(each, local) for each in page.buckets)
+        for change in page.changes:
+            if isinstance(change, SentVersion | SentRemoval):
+                if _is_missing(snapshot, bucket, change):
+                    self.changed_keys.add(change.key)
+                if isinstance(change, SentRemoval) and change.key in tombstones_of:
+                    self.tombstones.add((change.key, change.version))
+
+
+def _is_newer(remote: BucketState, local: BucketState | None) -> bool:
+    if local is None or local.bucket is None:
+        return True
+    owner_id = local.bucket.owner_id
+    return (
+        remote.hlc > local.hlc
+        or remote.versioning_hlc > local.versioning_hlc
+        or remote.removed.get(owner_id, 0) > local.removed.get(owner_id, 0)
+        or any(
+            remote.changed.get(name, 0) > local.changed.get(name, 0)
+            for name in _DECIDING_CONFIGURATIONS
+        )
+    )
+
+
+def _is_missing(snapshot: Snapshot, bucket: BucketInfo, change: SentVersion | SentRemoval) -> bool:
+    if isinstance(change, SentVersion):
+        location = bucket.bucket_id, bucket.name, change.key
+        return merge_need_of(snapshot, location, change.metadata) is not MergeNeed.NOTHING
+    found = find_version(snapshot, bucket.bucket_id, change.key, change.version)
+    return found is not None and (
+        change.version != NULL_VERSION or found[0].hlc <= change.tombstone.hlc
+    )

@@ -125,6 +125,8 @@ class Requester:
         limits: Layers that narrow the permissions, such as session policies. In every layer, at
             least one policy must allow a request.
         tags: The principal tags, as pairs of key and value.
+        earlier: The same requester before each grant from another region that is still held. A
+            request must also be allowed for each of these.
     """
 
     canonical_id: str
@@ -138,6 +140,7 @@ class Requester:
     limits: tuple[tuple[NamedPolicy, ...], ...] = ()
     session: Session | None = None
     tags: tuple[tuple[str, str], ...] = ()
+    earlier: tuple[Requester, ...] = ()
 
     def narrowed(self, *policies: NamedPolicy) -> Requester:
         """Returns a copy that is restricted to the actions allowed by any of `policies`."""
@@ -146,7 +149,7 @@ class Requester:
     @property
     def is_unrestricted(self) -> bool:
         """Whether the requester is unrestricted by identity-based policies and session policies."""
-        return self.identity is None and not self.limits
+        return self.identity is None and not self.limits and not self.earlier
 
     @property
     def has_derived_credentials(self) -> bool:

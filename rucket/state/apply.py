@@ -78,6 +78,7 @@ from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.delivery.audit_outbox import store_record
 from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS
+from rucket.state.grants.holding import reports_progress, update_held_grants
 from rucket.state.master_key_usage import count_changes, counted_tables
 from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
@@ -140,12 +141,8 @@ def apply_entries(
                 rows.replaced_rows.clear()
             if isinstance(command, DeclareMasterKeys):
                 rows.counted = counted_tables(rows)
-            if rows.watched_writes:
-                advance_epoch(rows, rows.watched_writes, entry.hlc, KINDS)
-                rows.watched_writes.clear()
-                if rows.replaced_buckets:
-                    save_replaced_rules(rows, rows.replaced_buckets, entry)
-                    rows.replaced_buckets.clear()
+            if rows.watched_writes or reports_progress(command):
+                _update_derived_rows(command, entry, rows)
             recent.record(rows, entry.sequence_number, command.commit_id, outcome)
             is_noop = not took_effect(command, outcome)
             if isinstance(decoded, Audited) and not is_noop:
@@ -160,6 +157,17 @@ def apply_entries(
         put_applied_position(rows, entries[-1].sequence_number, entries[-1].hlc)
     rows.flush()
     return outcomes
+
+
+def _update_derived_rows(command: Command, entry: LogEntry, rows: BatchedRows) -> None:
+    """Updates the rows that depend on what a command has written to the watched tables."""
+    update_held_grants(command, entry.hlc, dict(rows.replaced_watched), rows)
+    advance_epoch(rows, rows.watched_writes, entry.hlc, KINDS)
+    rows.watched_writes.clear()
+    rows.replaced_watched.clear()
+    if rows.replaced_buckets:
+        save_replaced_rules(rows, rows.replaced_buckets, entry)
+        rows.replaced_buckets.clear()
 
 
 def took_effect(command: Command, outcome: Outcome) -> bool:

@@ -27,6 +27,7 @@ class BatchedRows(Transaction):
             clears the list. The key is empty for the deletion of a range.
         replaced_buckets: The previous value of each bucket row that was written or deleted, until
             the caller clears the mapping. It is filled only if the table is in `watched`.
+        replaced_watched: The same for the rows of all tables in `watched`.
         counted: The tables for which `replaced_rows` is filled.
         replaced_rows: The previous value of each row that was written or deleted, until the caller
             clears the mapping.
@@ -37,6 +38,7 @@ class BatchedRows(Transaction):
         self._watched = watched
         self.watched_writes: list[tuple[Table, bytes]] = []
         self.replaced_buckets: dict[bytes, bytes | None] = {}
+        self.replaced_watched: dict[tuple[Table, bytes], bytes | None] = {}
         self.counted: frozenset[Table] = frozenset()
         self.replaced_rows: dict[tuple[Table, bytes], bytes | None] = {}
         # None marks a deleted row.
@@ -103,8 +105,10 @@ class BatchedRows(Transaction):
 
     def _watch(self, table: Table, key: bytes) -> None:
         self.watched_writes.append((table, key))
+        if (table, key) not in self.replaced_watched:
+            self.replaced_watched[table, key] = self.get(table, key)
         if table == Table.BUCKETS and key not in self.replaced_buckets:
-            self.replaced_buckets[key] = self.get(table, key)
+            self.replaced_buckets[key] = self.replaced_watched[table, key]
 
     def _keep_replaced(self, table: Table, key: bytes) -> None:
         if (table, key) not in self.replaced_rows:

@@ -214,6 +214,7 @@ class FakeCommits:
         self.failure: Exception | None = None
         self.is_ready = True
         self.commands: list[Record] = []
+        self.entries: list[LogEntry] = []
 
     async def commit(self, command: Record) -> Record:
         """See `Commits.commit`."""
@@ -222,6 +223,7 @@ class FakeCommits:
         self.commands.append(command)
         self._sequence_number += 1
         entry = LogEntry(self._sequence_number, self._hlc.now().value, encode_command(command))
+        self.entries.append(entry)
         with self._index.transaction() as transaction:
             return apply_entries([entry], transaction, self._recent)[0][1]
 

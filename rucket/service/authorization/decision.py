@@ -20,6 +20,9 @@ These rules determine whether the requester's account has access. `apply_request
 evaluates the identity-based policies, the permissions boundary and the session policies. It does
 the same for trust policies and for actions that have no resource-based policy.
 
+While a grant from another region is held, a request must also pass the permissions that the grant
+replaced (`rucket.state.grants.holding`).
+
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".
 """
@@ -27,6 +30,7 @@ Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling owners
 from __future__ import annotations
 
 import enum
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
@@ -43,6 +47,7 @@ from rucket.model.configurations import (
     find_configuration,
 )
 from rucket.model.errors import AccessDenied
+from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.access_control_list import stored_acl
 from rucket.policy.actions import (
@@ -57,9 +62,14 @@ from rucket.policy.identity_policy import (
 )
 from rucket.policy.policy_conditions import ContextWithValues
 from rucket.policy.requester import Requester, SessionKind
+from rucket.service.authorization.earlier_states import (
+    EarlierPrincipal,
+    may_have_policy,
+    states_of_bucket,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.policy.access_control_list import Grant
@@ -328,12 +338,46 @@ def decide(
         is_for_account: Evaluate only the account's permission, ignoring the requester's own
             policies.
     """
+    if access.requester.earlier or EARLIER_ACCESS in bucket.configurations:
+        return strictest(
+            decide(each, state, metadata, is_for_account=is_for_account)
+            for each in states_of_access(access)
+            for state in states_of_bucket(bucket)
+        )
     context = _ResourceContext(access, bucket, metadata)
     resource = bucket.name if access.key is None else f"{bucket.name}/{access.key}"
     verdict = _decide_by_bucket(access, bucket, metadata, resource, context)
     if is_for_account or access.requester.is_unrestricted:
         return verdict.account
     return apply_requester_policies(access, BUCKET_ARN_PREFIX + resource, context, verdict)
+
+
+def states_of_access(access: Access) -> list[Access]:
+    """Returns a request as made by the current requester, and then by each earlier requester."""
+    current = access.requester
+    if not current.earlier:
+        return [access]
+    return [
+        msgspec.structs.replace(
+            access, requester=each, known=EarlierPrincipal(access.known, current, each)
+        )
+        for each in (replace(current, earlier=()), *current.earlier)
+    ]
+
+
+def strictest(decisions: Iterable[Decision]) -> Decision:
+    """Combines the decisions for the current and the earlier states, which must all allow it.
+
+    Some callers waive a missing Allow, so a refusal for any other reason takes precedence.
+    """
+    return min(
+        decisions,
+        key=lambda each: (
+            each.is_allowed,
+            not each.is_explicit_deny,
+            each.reason is Reason.NOTHING,
+        ),
+    )
 
 
 def apply_requester_policies(
@@ -555,7 +599,8 @@ def authorize(access: Access, bucket: BucketInfo, metadata: ObjectMetadata | Non
         requester.canonical_id == bucket.owner_id
         and not requester.is_anonymous
         and not requester.limits
-        and POLICY not in bucket.configurations
+        and not requester.earlier
+        and not may_have_policy(bucket)
         and (metadata is None or metadata.owner_id == bucket.owner_id)
     )
     if (
@@ -611,6 +656,8 @@ def decide_action(access: Access, resource: str) -> Decision:
     """
     if access.requester.is_anonymous:
         return Decision(False, Reason.NO_IDENTITY_POLICY)  # noqa: FBT003
+    if access.requester.earlier:
+        return strictest(decide_action(each, resource) for each in states_of_access(access))
     return apply_requester_policies(
         access, resource, access.known, _IN_OWN_ACCOUNT, Reason.NO_IDENTITY_POLICY
     )

@@ -26,6 +26,8 @@ from rucket.service.authorization.decision import (
     ResourceVerdict,
     apply_requester_policies,
     enforce,
+    states_of_access,
+    strictest,
 )
 from rucket.service.authorization.principal_keys import claim_values
 
@@ -52,6 +54,9 @@ def decide_assume_role(access: Access, role_arn: str, trust_document: bytes) -> 
     requester = access.requester
     if requester.is_anonymous:
         return _decision_by(None)
+    if requester.earlier:
+        states = states_of_access(access)
+        return strictest(decide_assume_role(each, role_arn, trust_document) for each in states)
     account_id = role_arn.split(":")[_ACCOUNT_FIELD]
     known = access.with_values({"aws:ResourceAccount": account_id}).known
     statement, reach = _read(trust_document).evaluate_for(requester, access.action, "", known)

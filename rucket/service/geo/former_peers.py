@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note, pair_states
+from rucket.service.geo.grant_order import forget_removed_regions
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
@@ -30,7 +31,11 @@ def unconfigured_peers(context: ServiceContext, rejoin_ms: int) -> list[str]:
 
 
 async def record_removal_of_peers(context: ServiceContext) -> None:
-    """Discards the stored comparisons if `geo.regions` lists only this region."""
+    """Discards the stored comparisons if `geo.regions` lists only this region.
+
+    Grants stop waiting for any region that has been removed.
+    """
+    await forget_removed_regions(context)
     if context.settings.other_regions or context.settings.region_rank is None:
         return
     states = context.index.read(pair_states)

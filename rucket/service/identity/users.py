@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.records import User
 from rucket.policy.requester import NamedPolicy, Requester, Session, SessionKind
+from rucket.service.identity.earlier_identities import in_earlier_states, with_earlier
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
@@ -59,24 +60,42 @@ def find_credentials(context: ServiceContext, access_key_id: str) -> Credentials
         return configured
 
     def find(snapshot: Snapshot) -> Credentials | None:
-        access_key = find_access_key(snapshot, access_key_id)
-        if access_key is None:
-            return _service_key_credentials(context, snapshot, access_key_id)
-        user = find_user(snapshot, access_key.user_name)
-        if user is None or user.is_disabled:
+        current = _stored_credentials(context, snapshot, access_key_id)
+        if current is None:
             return None
-        if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
+        found = in_earlier_states(
+            context, snapshot, lambda earlier: find_credentials(earlier, access_key_id)
+        )
+        secret = current.secret_access_key
+        states = [each for each in found if each and each.secret_access_key == secret]
+        if len(states) < len(found):
             return None
-        requester = _stored_requester(context, snapshot, user)
-        if requester is None:
-            return None
-        return Credentials(requester, sealer_of(context.settings.sealing_key).open(access_key))
+        requester = with_earlier(current.requester, [each.requester for each in states])
+        limits = (each.expires_ms for each in (current, *states) if each.expires_ms)
+        return Credentials(requester, secret, min(limits, default=0))
 
     key = "access-key", access_key_id
     found = context.index.read(lambda snapshot: context.identities.get(snapshot, key, find))
     if found is not None and found.expires_ms and found.expires_ms <= context.clock.wall_ms():
         return None
     return found
+
+
+def _stored_credentials(
+    context: ServiceContext, snapshot: Snapshot, access_key_id: str
+) -> Credentials | None:
+    access_key = find_access_key(snapshot, access_key_id)
+    if access_key is None:
+        return _service_key_credentials(context, snapshot, access_key_id)
+    user = find_user(snapshot, access_key.user_name)
+    if user is None or user.is_disabled:
+        return None
+    if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
+        return None
+    requester = _stored_requester(context, snapshot, user)
+    if requester is None:
+        return None
+    return Credentials(requester, sealer_of(context.settings.sealing_key).open(access_key))
 
 
 def _service_key_credentials(

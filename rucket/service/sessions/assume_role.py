@@ -10,6 +10,7 @@ import msgspec
 from rucket.model.errors import AccessDenied, ValidationError
 from rucket.service.authorization.decision import Decision, Reason, decide_action, enforce
 from rucket.service.authorization.trust_policy import authorize_assume_role
+from rucket.service.identity.earlier_identities import in_earlier_states
 from rucket.service.identity.principals import resolve_role
 from rucket.service.sessions.credentials import resolve_credentials, resolve_session
 from rucket.service.sessions.issuing import (
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
     from rucket.service.sessions.issuing import IssuedSession
-    from rucket.service.sessions.session_requests import SessionRequest
+    from rucket.service.sessions.session_requests import Role, SessionRequest
     from rucket.service.sessions.tokens import Link
 
 CHAIN_LENGTH_MAX: Final = 8
@@ -95,13 +96,9 @@ async def assume_role(
     """
     source = source_session(context, caller)
     request = _with_inherited(request, source)
-    role = context.index.read(lambda snapshot: find_role(snapshot, request.role_arn))
-    if role is None or resolve_role(context, role.role_id) is None:
-        # The same error as for a refusal, so that other accounts cannot probe for role names.
-        enforce(caller.access, request.role_arn, Decision(False, Reason.NOT_TRUSTED))  # noqa: FBT003
-    assert role is not None
-    for access in role_accesses(caller.access, request, role):
-        authorize_assume_role(access, role.arn, role.trust_policy)
+    role = _trusting_role(context, caller, request)
+    with context.index.snapshot() as snapshot:
+        in_earlier_states(context, snapshot, lambda each: _trusting_role(each, caller, request))
     if any(link.role_id == role.role_id for link in source.links):
         raise AccessDenied(
             f"The session cannot assume {role.arn}, because that role is already part of the "
@@ -119,6 +116,18 @@ async def assume_role(
         source_identity=request.source_identity,
     )
     return await issue(context, claims)
+
+
+def _trusting_role(context: ServiceContext, caller: Caller, request: SessionRequest) -> Role:
+    """Returns the requested role, after checking that the caller may assume it."""
+    role = context.index.read(lambda snapshot: find_role(snapshot, request.role_arn))
+    if role is None or resolve_role(context, role.role_id) is None:
+        # The same error as for a refusal, so that other accounts cannot probe for role names.
+        enforce(caller.access, request.role_arn, Decision(False, Reason.NOT_TRUSTED))  # noqa: FBT003
+    assert role is not None
+    for access in role_accesses(caller.access, request, role):
+        authorize_assume_role(access, role.arn, role.trust_policy)
+    return role
 
 
 def source_session(context: ServiceContext, caller: Caller) -> SessionClaims:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import CorruptionError, ExpiredToken, InvalidAccessKeyId, InvalidToken
+from rucket.service.identity.earlier_identities import in_earlier_states, with_earlier
 from rucket.service.identity.key_wrapping import unwrap_key
 from rucket.service.identity.principals import cached
 from rucket.service.identity.users import Credentials, find_credentials
@@ -72,6 +73,10 @@ def resolve_session(
         raise InvalidToken("The session has been revoked. Get new credentials.")
     if opened.credentials is None:
         requester, expires_ms = session_requester(context, opened.claims)
+        find_earlier = partial(session_requester, claims=opened.claims)
+        with context.index.snapshot() as snapshot:
+            states = in_earlier_states(context, snapshot, find_earlier)
+        requester = with_earlier(requester, [each for each, _ in states])
         opened.credentials = Credentials(requester, opened.secret_access_key, expires_ms=expires_ms)
     if now_ms >= opened.credentials.expires_ms:
         raise ExpiredToken

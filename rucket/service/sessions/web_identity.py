@@ -14,6 +14,7 @@ import msgspec
 from rucket.model.errors import AccessDenied, InvalidIdentityToken, ValidationError
 from rucket.service.authorization.decision import Decision, Reason, enforce
 from rucket.service.authorization.trust_policy import authorize_web_identity
+from rucket.service.identity.earlier_identities import in_earlier_states
 from rucket.service.identity.principals import find_policy_id, resolve_role, resolve_user
 from rucket.service.identity.users import find_requester
 from rucket.service.sessions.issuer_keys import IssuerKeys
@@ -92,7 +93,10 @@ async def assume_role_with_web_identity(
     now_ms = context.clock.wall_ms()
     session = SessionClaims(origin, (), now_ms, expiry_after(now_ms, duration_s))
     if request.role_arn:
-        session = _with_role(context, access, claims, request, origin, session)
+        arguments = access, claims, request, origin, session
+        session = _with_role(context, *arguments)
+        with context.index.snapshot() as snapshot:
+            in_earlier_states(context, snapshot, lambda each: _with_role(each, *arguments))
     else:
         session = _with_named_permissions(context, issuer, claims, request, origin, session)
     link = msgspec.structs.replace(

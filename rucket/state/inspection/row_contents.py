@@ -27,10 +27,15 @@ from rucket.model.records import (
 )
 from rucket.ports.index import Table
 from rucket.state import rows
-from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH, decode_epoch_row
+from rucket.state.authorization_epoch import (
+    AUTHORIZATION_EPOCH,
+    HELD_GRANT_PREFIX,
+    decode_epoch_row,
+)
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.entities import ENTITY, key_of_entity_row
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
+from rucket.state.grants.held_grants import HELD_GRANT
 from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
 from rucket.state.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
@@ -137,6 +142,10 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
         return DecodedRow({"name": name}, DECLARED_KEYS.decode(value))
     if key == MASTER_KEY_USAGE:
         return DecodedRow({"name": name}, KEY_USAGE.decode(value))
+    if key.startswith(HELD_GRANT_PREFIX):
+        # The earlier rows are left out, because they may contain sealed secrets.
+        grant = HELD_GRANT.decode(value)
+        return DecodedRow({"name": name}, {"bucket": grant.bucket, "awaited": grant.awaited})
     if key == rows.PLACEMENT:
         return DecodedRow({"name": name}, rows.AGREED_PLACEMENT.decode(value))
     return DecodedRow({"name": name}, value)

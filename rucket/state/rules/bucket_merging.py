@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
 from rucket.state.entities import supports_entities
@@ -93,6 +94,9 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
         if register is None or not register.is_removed:
             return None
         return BucketState(name, None, register.hlc, removed=removed, last_access_settings=settings)
+    if EARLIER_ACCESS in bucket.configurations:
+        documents = {k: v for k, v in bucket.configurations.items() if k != EARLIER_ACCESS}
+        bucket = msgspec.structs.replace(bucket, configurations=documents)
     is_created = register is not None and not register.is_removed
     hlc = register.hlc if register is not None and is_created else bucket.created_hlc
     versioning = find_register(snapshot, RegisterKind.VERSIONING, name)

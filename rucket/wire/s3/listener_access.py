@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import POLICY
 from rucket.model.errors import AccessDenied
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.records import BucketInfo
@@ -27,6 +26,7 @@ from rucket.service.authorization.decision import (
     decide,
     record,
 )
+from rucket.service.authorization.earlier_states import may_have_policy
 from rucket.service.authorization.visible_buckets import has_own_access
 from rucket.state.rows import find_bucket
 from rucket.wire.s3.protocol.request_conditions import access_of
@@ -114,7 +114,7 @@ def _names_action(request: S3Request, bucket_name: str) -> bool:
 
 def _redacted(request: S3Request, bucket: BucketInfo, event: LiveEvent) -> LiveEvent:
     """Removes the details that the requester may not read."""
-    if request.requester.is_unrestricted and POLICY not in bucket.configurations:
+    if request.requester.is_unrestricted and not may_have_policy(bucket):
         return event  # Nothing can be denied.
     message, is_named = msgspec.json.decode(event.line), _names_action(request, bucket.name)
     (fields,) = message["Records"]

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, urlencode
 
 import msgspec
 
-from rucket.model.configurations import POLICY, Tag
+from rucket.model.configurations import Tag
 from rucket.model.dates import parse_iso8601
 from rucket.model.errors import (
     AccessDenied,
@@ -28,6 +28,7 @@ from rucket.model.storage_classes import ARCHIVE_CLASSES, DEFAULT_STORAGE_CLASS
 from rucket.model.version_ids import parse_version_id
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import Decision, Reason, decide, record
+from rucket.service.authorization.earlier_states import may_have_policy
 from rucket.service.authorization.required_actions import rules_for
 from rucket.service.s3.buckets import authorized_bucket, existing_bucket
 from rucket.service.s3.multipart import PART_NUMBER_MAX, UploadName, parse_upload_id
@@ -392,7 +393,7 @@ def bucket_for_upload_write(snapshot: Snapshot, request: S3Request, operation: s
         return bucket_in(snapshot, request, operation)
     except AccessDenied:
         bucket = existing_bucket(snapshot, request.bucket or "")
-        if POLICY not in bucket.configurations and request.requester.is_unrestricted:
+        if not may_have_policy(bucket) and request.requester.is_unrestricted:
             raise
         try:
             name = requested_upload(request, bucket)

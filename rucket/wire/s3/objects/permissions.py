@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rucket.model.configurations import POLICY
 from rucket.model.errors import AccessDenied
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import Reason, authorize, decide, record
+from rucket.service.authorization.earlier_states import may_have_policy
 from rucket.service.authorization.required_actions import (
     OPERATIONS,
     Enforcement,
@@ -143,5 +143,5 @@ def owns_without_policy(access: Access, bucket: BucketInfo) -> bool:
         requester.canonical_id == bucket.owner_id
         and requester.is_unrestricted
         and not requester.is_anonymous
-        and POLICY not in bucket.configurations
+        and not may_have_policy(bucket)
     )

@@ -1,0 +1,54 @@
+"""The earlier states of a bucket and a requester, which apply while a grant is held.
+
+See `rucket.state.grants.holding`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import POLICY
+from rucket.model.grant_order import EARLIER_ACCESS
+from rucket.service.authorization.principal_keys import principal_values
+from rucket.state.grants.holding import EARLIER_ACCESS_CODEC
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.records import BucketInfo
+    from rucket.policy.policy_conditions import ConditionContext
+    from rucket.policy.requester import Requester
+
+
+class EarlierPrincipal(msgspec.Struct):
+    """A request context whose tags, ARN and other principal keys come from an earlier state."""
+
+    known: ConditionContext
+    current: Requester
+    earlier: Requester
+
+    def values(self, key: str) -> Sequence[str] | None:
+        """See `ConditionContext`."""
+        earlier = principal_values(self.earlier, key.lower())
+        is_same = earlier == principal_values(self.current, key.lower())
+        return self.known.values(key) if is_same else earlier
+
+
+def may_have_policy(bucket: BucketInfo) -> bool:
+    """Returns whether a current or earlier bucket policy could deny the owner's request."""
+    return POLICY in bucket.configurations or EARLIER_ACCESS in bucket.configurations
+
+
+def states_of_bucket(bucket: BucketInfo) -> list[BucketInfo]:
+    """Returns a bucket with its current settings, followed by each earlier state."""
+    stored = bucket.configurations.get(EARLIER_ACCESS)
+    if stored is None:
+        return [bucket]
+    states = []
+    for earlier in ({}, *EARLIER_ACCESS_CODEC.decode(stored).states):
+        merged = {**bucket.configurations, **earlier, EARLIER_ACCESS: None}
+        documents = {name: value for name, value in merged.items() if value is not None}
+        states.append(msgspec.structs.replace(bucket, configurations=documents))
+    return states

@@ -1,0 +1,90 @@
+"""Reports and records how far object changes have arrived, which releases held grants.
+
+See `rucket.state.grants.holding`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.grant_order import DeliveryProgress, GrantOrder
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.pending import pending_versions
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.grants.held_grants import PROGRESS, PROGRESS_STREAM, reported_progress
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+
+_PENDING_MAX: Final = 1000
+_PREREQUISITES_KEPT_MAX: Final = 200
+
+
+def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:
+    """Returns the stream's full sync, if that makes up for changes which the peer has missed.
+
+    The first backfill does not count. The peer has no outdated objects, and later changes follow
+    the log.
+    """
+    note = stream_note(snapshot, stream, FULL_SYNC_KEY)
+    sync = None if note is None else FullSync.decode(note)
+    return sync if sync is not None and sync.since_hlc < max(sync.told_from_hlc, 1) else None
+
+
+def delivery_report(snapshot: Snapshot, stream: str) -> GrantOrder | None:
+    """Returns what a stream has delivered, or None if the stream has never reached its region."""
+    position = stream_position(snapshot, stream)
+    if position is None:
+        return None
+    sync = catching_up_sync(snapshot, stream)
+    hlc = position.hlc if sync is None else min(position.hlc, sync.since_hlc)
+    pending = pending_versions(snapshot, stream, _PENDING_MAX)
+    if len(pending) == _PENDING_MAX:
+        hlc = min(hlc, max(0, pending[-1].version.hlc - 1))
+    unfinished = {each.bucket_name: each.version.hlc for each in reversed(pending)}
+    return GrantOrder(position.sequence_number, DeliveryProgress(hlc, unfinished))
+
+
+async def record_progress(context: ServiceContext, region: str, order: GrantOrder) -> bool:
+    """Stores a region's report. Returns False if this region lacks changes that it claims."""
+    if context.cluster is not None:
+        await context.cluster.read_barrier()
+    with context.index.snapshot() as snapshot:
+        received = stream_position(snapshot, REMOTE_LOG_PREFIX + region)
+        stored = reported_progress(snapshot).get(region)
+        if cluster_version(snapshot) < RESTRICTIONS_VERSION:
+            return False
+    is_reliable = received is not None and received.sequence_number >= order.confirmed_number
+    basis = order.progress if is_reliable else stored
+    if basis is None:
+        return False
+    # A change can also arrive after its report, for example if its bucket had to be deleted first.
+    earlier = {} if stored is None else stored.prerequisites
+    kept = dict(sorted(earlier.items())[-_PREREQUISITES_KEPT_MAX:])
+    progress = msgspec.structs.replace(basis, prerequisites=kept | order.progress.prerequisites)
+    if progress != stored:
+        await _commit(context, StreamNote(region.encode(), PROGRESS.encode(progress)))
+    return is_reliable
+
+
+async def forget_removed_regions(context: ServiceContext) -> None:
+    """Releases the grants that wait for a region which `geo.regions` no longer lists."""
+    settings = context.settings
+    if not settings.other_regions and settings.region_rank is None:
+        return  # The `[geo]` settings are missing, and replication may resume.
+    reported = context.index.read(reported_progress)
+    if removed := [name for name in reported if name not in settings.other_regions]:
+        await _commit(context, *(StreamNote(name.encode(), None) for name in removed))
+
+
+async def _commit(context: ServiceContext, *notes: StreamNote) -> None:
+    command = NoteStream(new_commit_id(context), PROGRESS_STREAM, None, notes)
+    committed(await context.commits.commit(command))

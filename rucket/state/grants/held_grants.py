@@ -1,0 +1,83 @@
+"""Stores the held grants, and the progress reports that release them. No I/O.
+
+::
+
+    META      "held-grant/", log timestamp (16 hex digits), bucket     HeldGrant
+    STREAMS   ordered("grant-order"), region                           DeliveryProgress
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.grant_order import DeliveryProgress
+from rucket.model.records import Hlc, Record
+from rucket.ports.index import Table
+from rucket.state.authorization_epoch import HELD_GRANT_PREFIX
+from rucket.state.rows import Codec, prefix_end
+from rucket.state.rules.stream_rules import stream_notes
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
+
+PROGRESS_STREAM: Final = "grant-order"
+
+
+class AwaitedChange(Record, frozen=True):
+    """A change whose predecessors have not all arrived.
+
+    Attributes:
+        hlc: The timestamp of the change.
+        region: The region that made the change. Empty until that region has reported the change.
+        needs_hlc: The timestamp up to which the object changes of that region must have arrived.
+    """
+
+    hlc: Hlc
+    region: str = ""
+    needs_hlc: Hlc = 0
+
+
+class EarlierRow(Record, frozen=True):
+    """The value of a row before a merge, which is None if the row did not exist."""
+
+    table: Table
+    key: bytes
+    value: bytes | None
+
+
+class HeldGrant(Record, frozen=True):
+    """The permissions that a merge replaced, and that requests must still pass.
+
+    Attributes:
+        bucket: The bucket whose `documents` were replaced. Empty if the merge replaced the `rows`
+            of identities, whose scope is every bucket.
+    """
+
+    awaited: tuple[AwaitedChange, ...]
+    bucket: str = ""
+    documents: dict[str, bytes | None] = msgspec.field(default_factory=dict)
+    rows: tuple[EarlierRow, ...] = ()
+
+
+HELD_GRANT: Final = Codec(HeldGrant)
+PROGRESS: Final = Codec(DeliveryProgress)
+
+
+def held_grant_key(hlc: int, bucket: str) -> bytes:
+    """Returns the row key of a grant that the log entry with this timestamp merged."""
+    return HELD_GRANT_PREFIX + f"{hlc:016x}{bucket}".encode()
+
+
+def held_grants(snapshot: Snapshot, limit: int = sys.maxsize) -> dict[bytes, HeldGrant]:
+    """Returns the held grants by row key, oldest first."""
+    rows = snapshot.scan(Table.META, HELD_GRANT_PREFIX, prefix_end(HELD_GRANT_PREFIX), limit)
+    return {key: HELD_GRANT.decode(value) for key, value in rows}
+
+
+def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
+    """Returns the last report of each region. Regions of earlier releases send no reports."""
+    notes = stream_notes(snapshot, PROGRESS_STREAM, b"", sys.maxsize)
+    return {region.decode(): PROGRESS.decode(value) for region, value in notes}

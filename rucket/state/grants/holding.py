@@ -1,0 +1,224 @@
+"""Holds every grant from another region until the earlier changes in its scope are here. No I/O.
+
+A user who deletes secrets and then publishes the bucket relies on that order, but permissions can
+arrive first, by many paths. All paths end in a merge command, so the rule is enforced after each
+merge. The new permissions are stored as usual, and the replaced permissions are kept as a
+`HeldGrant`. A request must pass both. The restricting part of a change therefore takes effect at
+once, and the granting part takes effect on release. A release only discards earlier permissions, so
+it cannot undo a later revocation.
+
+A grant is released when the region that made it has delivered the object changes that preceded it.
+If no region has claimed the grant, every region must have delivered all changes up to its time.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.configurations import ACL, POLICY
+from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
+from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import (
+    MergeAccessKey,
+    MergeBucket,
+    MergeEntities,
+    MergeUser,
+    MergeVersion,
+    NoteStream,
+    PutBucketConfiguration,
+)
+from rucket.state.entities import ENTITY
+from rucket.state.grants.effects import HELD_DOCUMENTS, may_grant
+from rucket.state.grants.held_grants import (
+    HELD_GRANT,
+    PROGRESS_STREAM,
+    AwaitedChange,
+    EarlierRow,
+    HeldGrant,
+    held_grant_key,
+    held_grants,
+    reported_progress,
+)
+from rucket.state.rows import BUCKET, Codec, find_bucket
+from rucket.state.rules.bucket_merging import bucket_state
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from rucket.model.grant_order import DeliveryProgress
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.commands import Command
+
+    Replaced = Mapping[tuple[Table, bytes], bytes | None]
+
+IDENTITY_TABLES: Final = (Table.USERS, Table.USER_ATTRIBUTES, Table.ACCESS_KEYS, Table.ENTITIES)
+EARLIER_ACCESS_CODEC: Final = Codec(EarlierAccess)
+
+EARLIER_STATES_MAX: Final = 16
+"""The number of earlier states against which a request is checked. More states deny access."""
+
+_MERGES: Final = (MergeBucket, MergeVersion, MergeUser, MergeAccessKey, MergeEntities)
+
+
+def reports_progress(command: Command) -> bool:
+    """Returns whether a command can release grants."""
+    return isinstance(command, NoteStream) and command.name == PROGRESS_STREAM
+
+
+def update_held_grants(
+    command: Command, hlc: int, replaced: Replaced, transaction: Transaction
+) -> None:
+    """Holds or releases grants after a command has been applied.
+
+    Args:
+        replaced: The previous values of the identity and bucket rows that the command wrote.
+    """
+    if cluster_version(transaction) < RESTRICTIONS_VERSION:
+        return
+    buckets = {key.decode() for table, key in replaced if table is Table.BUCKETS}
+    if reports_progress(command):
+        buckets |= _release(transaction)
+    elif isinstance(command, _MERGES):
+        _hold(command, hlc, replaced, transaction)
+    else:
+        _override(command, replaced, transaction)
+    if buckets:
+        _store_earlier_access(sorted(buckets), transaction)
+
+
+def _hold(command: Command, hlc: int, replaced: Replaced, transaction: Transaction) -> None:
+    if not (progress := reported_progress(transaction)):
+        return
+    grants = [_identity_grant(command, replaced, transaction)]
+    grants += [
+        _bucket_grant(key.decode(), value, transaction)
+        for (table, key), value in replaced.items()
+        if table is Table.BUCKETS and value is not None
+    ]
+    for grant in grants:
+        if (held := _with_progress(grant, progress)).awaited:
+            transaction.put(Table.META, held_grant_key(hlc, held.bucket), HELD_GRANT.encode(held))
+
+
+def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) -> HeldGrant:
+    rows, timestamps = [], set()
+    for (table, key), before in replaced.items():
+        if table not in IDENTITY_TABLES or (after := snapshot.get(table, key)) == before:
+            continue
+        rows.append(EarlierRow(table, key, before))
+        if after is None:
+            continue
+        if table is Table.ENTITIES:
+            if may_grant(entity := ENTITY.decode(after)):
+                timestamps.add(entity.newest_hlc)
+        elif table is Table.ACCESS_KEYS and isinstance(command, MergeAccessKey):
+            timestamps.add(command.changed_hlc)
+    return HeldGrant(_awaiting(timestamps), rows=tuple(rows))
+
+
+def _bucket_grant(name: str, replaced: bytes, snapshot: Snapshot) -> HeldGrant:
+    before, state = BUCKET.decode(replaced), bucket_state(snapshot, name)
+    if state is None or state.bucket is None or state.bucket.bucket_id != before.bucket_id:
+        return HeldGrant(())  # A new bucket has no objects that a grant could expose.
+    documents = {
+        each: before.configurations.get(each)
+        for each in HELD_DOCUMENTS
+        if before.configurations.get(each) != state.bucket.configurations.get(each)
+    }
+    # Deleting and recreating a bucket removes its documents without changing their timestamps.
+    timestamps = {max(state.changed.get(each, 0), state.hlc) for each in documents}
+    return HeldGrant(_awaiting(timestamps), name, documents)
+
+
+def _awaiting(timestamps: Iterable[int]) -> tuple[AwaitedChange, ...]:
+    return tuple(AwaitedChange(hlc) for hlc in sorted(timestamps))
+
+
+def _with_progress(grant: HeldGrant, progress: Mapping[str, DeliveryProgress]) -> HeldGrant:
+    """Returns a grant without the changes whose predecessors have arrived."""
+    complete = {region: each.complete_hlc(grant.bucket) for region, each in progress.items()}
+    awaited = []
+    for stored in grant.awaited:
+        claims = (
+            AwaitedChange(stored.hlc, region, each.prerequisites[stored.hlc])
+            for region, each in progress.items()
+            if stored.hlc in each.prerequisites
+        )
+        # Two regions can use the same timestamp, and then the later prerequisite counts.
+        change = max([stored, *claims], key=lambda each: (each.needs_hlc, each.region))
+        if change.region:  # A region without a report has been removed.
+            is_waiting = complete.get(change.region, change.needs_hlc) < change.needs_hlc
+        else:
+            is_waiting = any(hlc < change.hlc for hlc in complete.values())
+        if is_waiting:
+            awaited.append(change)
+    return msgspec.structs.replace(grant, awaited=tuple(awaited))
+
+
+def _release(transaction: Transaction) -> set[str]:
+    """Releases the grants that need not wait any longer, and returns their buckets."""
+    progress, buckets = reported_progress(transaction), set()
+    for key, grant in held_grants(transaction).items():
+        updated = _with_progress(grant, progress)
+        _replace(key, grant, updated, transaction)
+        if grant.bucket and not updated.awaited:
+            buckets.add(grant.bucket)
+    return buckets
+
+
+def _override(command: Command, replaced: Replaced, transaction: Transaction) -> None:
+    """Discards the earlier values of what a local client has set or deleted since."""
+    for key, grant in held_grants(transaction).items():
+        documents = dict(grant.documents)
+        if isinstance(command, PutBucketConfiguration) and command.bucket_name == grant.bucket:
+            documents.pop(command.configuration, None)
+        rows = tuple(
+            row
+            for row in grant.rows
+            if (row.table, row.key) not in replaced
+            or (row.table is not Table.ENTITIES and transaction.get(row.table, row.key) is not None)
+        )
+        updated = msgspec.structs.replace(grant, documents=documents, rows=rows)
+        _replace(key, grant, updated, transaction)
+
+
+def _replace(key: bytes, grant: HeldGrant, updated: HeldGrant, transaction: Transaction) -> None:
+    if not updated.awaited or not (updated.documents or updated.rows):
+        transaction.delete(Table.META, key)
+    elif updated != grant:
+        transaction.put(Table.META, key, HELD_GRANT.encode(updated))
+
+
+def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> None:
+    """Copies held documents into the rows of their buckets, where every request finds them."""
+    grants = held_grants(transaction)
+    for name in names:
+        held = {key: grant for key, grant in grants.items() if grant.bucket == name}
+        if (bucket := find_bucket(transaction, name)) is None:
+            for key in held:
+                transaction.delete(Table.META, key)
+            continue
+        documents = dict(bucket.configurations)
+        documents.pop(EARLIER_ACCESS, None)
+        if states := _earlier_states(list(held.values())):
+            documents[EARLIER_ACCESS] = EARLIER_ACCESS_CODEC.encode(EarlierAccess(states))
+        if documents != bucket.configurations:
+            changed = msgspec.structs.replace(bucket, configurations=documents)
+            transaction.put(Table.BUCKETS, name.encode(), BUCKET.encode(changed))
+
+
+def _earlier_states(grants: list[HeldGrant]) -> tuple[dict[str, bytes | None], ...]:
+    """Returns the distinct states through which a bucket has passed, newest first."""
+    states: list[dict[str, bytes | None]] = []
+    state: dict[str, bytes | None] = {}
+    for grant in reversed(grants):
+        state = state | grant.documents
+        if len(states) <= EARLIER_STATES_MAX and state not in states:
+            states.append(state)
+    if len(states) > EARLIER_STATES_MAX:
+        return {ACL: None, POLICY: None}, state
+    return tuple(states)

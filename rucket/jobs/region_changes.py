@@ -41,6 +41,7 @@ class ChangedRows(NamedTuple):
             record must not trigger another progress record, or the stream would never become idle.
         needs_full_sync: Whether `changes` cannot express everything that changed, so a full sync is
             needed.
+        by_record: The timestamp and the changes of each record, without deduplication.
     """
 
     changes: list[Change]
@@ -50,6 +51,7 @@ class ChangedRows(NamedTuple):
     has_records: bool = False
     needs_commit: bool = False
     needs_full_sync: bool = False
+    by_record: Sequence[tuple[int, Sequence[Change]]] = ()
 
 
 def read_changes(
@@ -73,7 +75,7 @@ def read_changes(
     entries = log.read(after, applied, size_bytes_max)
     # Nothing was written between the position and the next record, however long that gap was.
     before = StreamPosition(after, max(position.hlc, entries[0].hlc - 1))
-    changes: dict[Change, None] = {}
+    by_record: list[tuple[int, Sequence[Change]]] = []
     needs_full_sync = needs_commit = False
     last = entries[-1]
     with index.snapshot() as snapshot:
@@ -86,17 +88,18 @@ def read_changes(
             if entry.sequence_number in idle:
                 continue
             if should_replicate(snapshot, command):
-                changes.update(dict.fromkeys(changes_of(command, entry.hlc)))
+                by_record.append((entry.hlc, changes_of(command, entry.hlc)))
             needs_full_sync |= has_renamed_bucket(snapshot, command, entry.hlc)
     next_position = StreamPosition(last.sequence_number, last.hlc)
     return ChangedRows(
-        combine_renames(changes),
+        combine_renames(dict.fromkeys(change for _, changes in by_record for change in changes)),
         before,
         next_position,
         applied,
         has_records=True,
         needs_commit=needs_commit,
         needs_full_sync=needs_full_sync,
+        by_record=by_record,
     )
 
 

@@ -46,6 +46,7 @@ from rucket.model.region_messages import Batch, Result
 from rucket.ports.jobs import JobName
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new
+from rucket.service.geo.moves import MoveOrder
 from rucket.service.geo.relayed_removals import relayed_removals
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STATE_KEY, decode_state
 from rucket.state.changes import BucketChange, changes_of, should_replicate
@@ -107,6 +108,13 @@ class RegionStream:
         self._handshakes = Handshakes(ports)
         self._withholding = Withholding(ports, self._handshakes)
         self._overtaking = Overtaking(ports, self._handshakes, self._withholding)
+        self._moves = MoveOrder(
+            ports.gateway.settings.region,
+            ports.tasks,
+            lambda find: ports.tasks.run_blocking(ports.index.read, find),
+            ports.outgoing,
+            ports.other,
+        )
         self.lag_reported_at_s = -math.inf
         self._created_hlc = self._now_hlc()
         self._position: StreamPosition | None = None
@@ -412,9 +420,9 @@ class RegionStream:
             return FullSync.decode(full_sync).since_hlc
         return self._created_hlc if position is None else 0
 
-    async def _prepare(self, changes: Sequence[Change]) -> Sequence[Change]:
+    async def _prepare(self, changes: Sequence[Change], *, is_scan: bool) -> Sequence[Change]:
         """Returns the changes to send. Every list of changes passes here, in order."""
-        return await self._withholding.filter(changes)
+        return await self._moves.prepare(await self._withholding.filter(changes), is_scan=is_scan)
 
     async def _send_changes(
         self,
@@ -430,7 +438,7 @@ class RegionStream:
             _ClockAheadError: The other region's clock has not yet reached the timestamp of a
                 change.
         """
-        changes = await self._prepare(changes)
+        changes = await self._prepare(changes, is_scan=not with_data)
         while changes:
             sent = await self._tasks.run_blocking(
                 partial(self._ports.outgoing.build_batch, changes, with_data=with_data)

@@ -87,7 +87,7 @@ class RegionCoordinator(Commits):
         self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
     ) -> None:
         self._context = context
-        self._outgoing = outgoing
+        self.outgoing = outgoing
         self.keys = KeySync(context, outgoing, peers)
         self.decisions = HomeRegionWrites(context, self.keys)
 
@@ -165,7 +165,7 @@ class RegionCoordinator(Commits):
         """
         if not isinstance(command, PutObject | CompleteMultipartUpload):
             return ConditionalWrite(bucket.owner_id, encode_command(command))
-        content, outgoing = command.content, self._outgoing
+        content, outgoing = command.content, self.outgoing
         # The version ID makes the name of the transfer unique.
         metadata = msgspec.structs.replace(command.metadata, version_id=command.commit_id)
         sent = outgoing.with_key(SentVersion(0, command.key, metadata))

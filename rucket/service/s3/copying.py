@@ -30,7 +30,7 @@ from rucket.model.encryption import has_md5_etag, hides_content, streams_of
 from rucket.model.errors import ConditionalRequestConflict, MissingBlobError
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
-from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part
+from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part, VersionName
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import prefetch
 from rucket.service.reading import (
@@ -172,6 +172,7 @@ async def copy_object(
                     encryption=copied.metadata.encryption,
                     version_id=written_version_id(outcome),
                     metadata=metadata_for_rules(bucket, command.metadata, outcome.hlc),
+                    name=VersionName(outcome.hlc, outcome.version_id),
                 )
         raise ConditionalRequestConflict
 

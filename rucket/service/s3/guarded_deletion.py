@@ -14,7 +14,7 @@ from rucket.state.object_versions import VERSIONING_SUSPENDED, find_version, has
 from rucket.state.revisions import revision_condition
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.model.records import BucketInfo, Move, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
@@ -33,12 +33,20 @@ def check_keeps_null_version(snapshot: Snapshot, bucket: BucketInfo, key: str) -
 
 
 async def delete_unchanged(
-    context: ServiceContext, bucket: BucketInfo, key: str, current: ObjectMetadata, owner_id: str
+    context: ServiceContext,
+    bucket: BucketInfo,
+    key: str,
+    current: ObjectMetadata,
+    owner_id: str,
+    move: Move | None = None,
 ) -> None:
     """Deletes an object if `current` is still its current version.
 
     Unlike an ordinary deletion, this one is not retried under another versioning state, in which
     it could destroy a version.
+
+    Args:
+        move: The link to the object's replacement, if the deletion completes a move.
 
     Raises:
         PreconditionFailed: The object has changed.
@@ -53,6 +61,7 @@ async def delete_unchanged(
         bucket_name=bucket.name,
         versioning=bucket.versioning,
         requester_id=owner_id,
+        move=move,
     )
     try:
         committed(await context.commits.commit(command))

@@ -60,6 +60,7 @@ class StoredObject(msgspec.Struct, frozen=True):
     Attributes:
         version_id: The version ID, or None for a null version.
         metadata: The object's metadata, set only if lifecycle rules may need it.
+        name: The name of the new version, set only for a copy.
     """
 
     etag: str
@@ -68,6 +69,7 @@ class StoredObject(msgspec.Struct, frozen=True):
     encryption: bytes | None = None
     version_id: str | None = None
     metadata: ObjectMetadata | None = None
+    name: VersionName | None = None
 
 
 class OpenObject(msgspec.Struct, frozen=True):

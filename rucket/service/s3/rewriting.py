@@ -36,14 +36,21 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.state.moves import FormerName
 
 
 class Rewrite(NamedTuple):
-    """An authorized rewrite. `metadata` is the source's metadata with any changes applied."""
+    """An authorized rewrite.
+
+    Attributes:
+        metadata: The source's metadata with any changes applied.
+        moved_from: See `PutObject`.
+    """
 
     bucket: BucketInfo
     metadata: ObjectMetadata
     content: Content
+    moved_from: FormerName | None = None
 
 
 def concurrent_change_error() -> PreconditionFailed:
@@ -63,7 +70,14 @@ def active_retention(metadata: ObjectMetadata, now_ms: int) -> Retention | None:
 async def rewrite(
     context: ServiceContext, requester: Requester, key: str, plan: Callable[[Snapshot], Rewrite]
 ) -> str | None:
-    """Commits a rewrite and returns the ID of the new version, or None for a null version.
+    """Like `commit_rewrite`, but returns the ID of the new version, or None for a null version."""
+    return written_version_id(await commit_rewrite(context, requester, key, plan))
+
+
+async def commit_rewrite(
+    context: ServiceContext, requester: Requester, key: str, plan: Callable[[Snapshot], Rewrite]
+) -> Committed:
+    """Commits a rewrite.
 
     Args:
         plan: Looks up the source, and raises S3Error if the rewrite is not allowed.
@@ -82,7 +96,7 @@ async def rewrite(
             except (PreconditionFailed, NoSuchKey) as error:
                 raise concurrent_change_error() from error
             if isinstance(outcome, Committed):
-                return written_version_id(outcome)
+                return outcome
     raise ConditionalRequestConflict
 
 
@@ -90,7 +104,7 @@ def _command(
     context: ServiceContext, snapshot: Snapshot, requester: Requester, key: str, planned: Rewrite
 ) -> PutObject:
     require_version(snapshot, REVISIONS_VERSION)
-    bucket, source, content = planned
+    bucket, source, content, moved_from = planned
     is_suspended = bucket.versioning == VERSIONING_SUSPENDED
     if is_suspended and has_other_null_version(snapshot, bucket.bucket_id, key, source):
         raise InvalidBucketState(
@@ -122,4 +136,5 @@ def _command(
         bucket_name=bucket.name,
         is_copy=True,
         versioning=bucket.versioning,
+        moved_from=moved_from,
     )

@@ -12,8 +12,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.errors import RegionRejectedError
-from rucket.model.key_messages import KeyReply, WriteDecision
+from rucket.model.key_messages import WriteDecision
 from rucket.model.region_messages import FORWARDED_HEADER, PATH, decode_message, encode_message
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import HostNames
@@ -40,7 +39,7 @@ from tests.simulator.trace import Trace
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Mapping
 
-    from rucket.model.key_messages import ConditionalWrite, KeyRequest
+    from rucket.model.key_messages import ConditionalWrite
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.ports.regions import ForwardedRequest
     from rucket.service.context import ServiceContext, ServiceSettings
@@ -86,21 +85,9 @@ class _Forwarded:
 class _GatewayLink(Way):
     """The calls that only gateways make to another region."""
 
-    async def read_keys(self, request: KeyRequest) -> KeyReply | None:
-        body = await self._post("/keys", encode_message(request))
-        return None if body is None else decode_message(body, KeyReply)
-
     async def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
         body = await self._post("/writes", encode_message(write))
         return None if body is None else decode_message(body, WriteDecision)
-
-    async def _post(self, path: str, body: bytes) -> bytes | None:
-        headers = {"content-length": str(len(body))}
-        request = HttpRequest("POST", (PATH + path).encode(), b"", headers, body)
-        response = await self._ways.request(self._source, self.name, request)
-        if response.status not in (200, 404):
-            raise RegionRejectedError(f"region {self.name} refuses: {response.body!r}")
-        return response.body if response.status == 200 else None
 
     def open_stream(self, request: ForwardedRequest) -> _Forwarded:
         async def send(body: bytes) -> HttpResponse:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket.model.comparison_messages import CompareReply, CompareRequest
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
+from rucket.model.key_messages import KeyReply, KeyRequest
 from rucket.model.region_messages import (
     PATH,
     Batch,
@@ -132,6 +133,19 @@ class Way:
         await self._send_request(
             "PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", encode_piece(data)
         )
+
+    async def read_keys(self, request: KeyRequest) -> KeyReply | None:
+        """See `PeerRegion.read_keys`."""
+        body = await self._post("/keys", encode_message(request))
+        return None if body is None else decode_message(body, KeyReply)
+
+    async def _post(self, path: str, body: bytes) -> bytes | None:
+        headers = {"content-length": str(len(body))}
+        request = HttpRequest("POST", (PATH + path).encode(), b"", headers, body)
+        response = await self._ways.request(self._source, self.name, request)
+        if response.status not in (200, 404):
+            raise RegionRejectedError(f"region {self.name} refuses: {response.body!r}")
+        return response.body if response.status == 200 else None
 
     async def _send_request(
         self, method: str, path: str, body: bytes = b"", query: str = ""

@@ -2,7 +2,8 @@
 
 A move within an unversioned bucket is normally an atomic rename. Any other move commits the copy
 first, and then deletes the source only if it is unchanged. An interruption can therefore leave both
-objects, but never neither.
+objects, but never neither. The two halves name each other, so that the same holds in other regions
+(`rucket.state.moves`).
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ from rucket.model.errors import (
     PreconditionFailed,
     S3Error,
 )
+from rucket.model.feature_versions import MOVES_VERSION
+from rucket.model.records import Move, VersionName
+from rucket.service.geo.global_moves import prepare_global_move
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.copying import CopyPlan, copy_object
@@ -24,8 +28,12 @@ from rucket.service.s3.guarded_deletion import check_keeps_null_version, delete_
 from rucket.service.s3.lifecycle_rules import comes_under_new_rule
 from rucket.service.s3.new_objects import ObjectDescription, new_metadata
 from rucket.service.s3.renaming import RenameTargets, rename_object
-from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
+from rucket.service.s3.rewriting import Rewrite, commit_rewrite, concurrent_change_error
+from rucket.service.s3.versions import written_version_id
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import WriteCondition
+from rucket.state.moves import former_name
+from rucket.state.object_versions import name_of
 from rucket.state.placement import placement_group
 from rucket.state.revisions import revision_of
 from rucket.state.rows import find_object
@@ -96,11 +104,17 @@ class _Transfer:
             )
             return None
         self._revision = revision_of(source)
-        version_id = await self._copy(planned.bucket)
+        version_id, name = await self._copy(planned.bucket)
         if self._is_move:
             owner_id = self._write.requester.canonical_id
+            move = None
+            if planned.moved_from is not None:
+                shares_data = not self._new_encryption_headers(planned.bucket)
+                move = Move(name_of(source), planned.bucket.name, self._key, name, shares_data)
             try:
-                await delete_unchanged(context, source_bucket, source_key, source, owner_id)
+                if move is not None:
+                    await prepare_global_move(context, source_bucket, source_key, move)
+                await delete_unchanged(context, source_bucket, source_key, source, owner_id, move)
             except (PreconditionFailed, ConditionalRequestConflict) as error:
                 raise ConditionalRequestConflict(
                     "The object was copied, but the source changed during the move and was not "
@@ -142,22 +156,31 @@ class _Transfer:
                 "delete that object first."
             )
         check_keeps_null_version(snapshot, bucket, self._key)
-        return source_bucket, source, Rewrite(bucket, metadata, content)
+        moved_from = None
+        is_replicated = bool(self._context.settings.other_regions)
+        if self._is_move and is_replicated and cluster_version(snapshot) >= MOVES_VERSION:
+            location = source_bucket.name, self._read.source.key
+            moved_from = former_name(*location, name_of(source), bucket.name)
+        return source_bucket, source, Rewrite(bucket, metadata, content, moved_from)
 
     def _new_encryption_headers(self, bucket: BucketInfo) -> dict[str, str]:
         """Describes the encryption that replaces the source's encryption, if there is one."""
         return {} if bucket.name == self._read.source.bucket else default_encryption_headers(bucket)
 
-    async def _copy(self, bucket: BucketInfo) -> str | None:
+    async def _copy(self, bucket: BucketInfo) -> tuple[str | None, VersionName]:
+        """Returns the ID and the name of the new version."""
         context = self._context
         if self._new_encryption_headers(bucket):
             encryption = await encryption_of_write(self._write, context, bucket)
             return await self._copy_encrypted(bucket, encryption)
-        return await rewrite(
+        outcome = await commit_rewrite(
             context, self._write.requester, self._key, lambda snapshot: self._plan(snapshot)[2]
         )
+        return written_version_id(outcome), VersionName(outcome.hlc, outcome.version_id)
 
-    async def _copy_encrypted(self, bucket: BucketInfo, encryption: ObjectEncryption) -> str | None:
+    async def _copy_encrypted(
+        self, bucket: BucketInfo, encryption: ObjectEncryption
+    ) -> tuple[str | None, VersionName]:
         """Applies another bucket's default encryption, which may require rewriting the data."""
 
         def find(snapshot: Snapshot) -> Version:
@@ -173,7 +196,8 @@ class _Transfer:
         stored = await copy_object(
             self._context, find, bucket, self._key, plan_copy, condition, encryption
         )
-        return stored.version_id
+        assert stored.name is not None, "a copy has a name"
+        return stored.version_id, stored.name
 
     def _new_metadata(self, bucket: BucketInfo, source: ObjectMetadata) -> ObjectMetadata:
         description = ObjectDescription(

@@ -1,0 +1,50 @@
+"""Orders a move out of a ``Global`` bucket, whose deletions do not wait for the stream."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import OperatingError, RegionUnreachableError, ServiceUnavailable
+from rucket.ports.tasks import for_each_concurrently
+from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.delivery import TIMEOUT_S
+from rucket.service.geo.moves import MoveOrder
+from rucket.service.geo.placement import placement_of
+from rucket.state.changes import RemovalChange
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, Move
+    from rucket.service.context import ServiceContext
+    from rucket.service.geo.peers import Peer
+
+
+async def prepare_global_move(
+    context: ServiceContext, bucket: BucketInfo, key: str, move: Move
+) -> None:
+    """Delivers a move's replacement to the reachable regions, if the source's bucket is ``Global``.
+
+    Raises:
+        ServiceUnavailable: A region has the source, and has not stored the replacement.
+    """
+    coordinator = coordinator_of(context)
+    if coordinator is None or placement_of(bucket).consistency != "Global":
+        return
+    deletion = RemovalChange(bucket.bucket_id, bucket.name, key, move=move)
+
+    async def deliver(peer: Peer) -> None:
+        region, tasks = context.settings.region, peer.messages
+        order = MoveOrder(region, tasks, context.index.query, coordinator.outgoing, peer.region)
+        try:
+            is_ready = bool(await tasks.within(TIMEOUT_S, order.prepare([deletion])))
+        except RegionUnreachableError:
+            return  # The stream keeps the order once the region is reachable again.
+        except (OperatingError, TimeoutError):
+            is_ready = False
+        if not is_ready:
+            raise ServiceUnavailable(
+                f"Region {peer.name} has not stored the copy yet. Wait until the copy's "
+                "replication status is COMPLETED."
+            )
+
+    peers = list(coordinator.keys.peers.values())
+    await for_each_concurrently(context.tasks, peers, deliver, len(peers))

@@ -28,7 +28,8 @@ class StreamPorts(msgspec.Struct, frozen=True):
     Attributes:
         tasks: A task runner with dedicated threads, because the other region may be slow.
         index, log, outgoing: Dedicated to this stream. Their methods block and are called from one
-            thread at a time.
+            thread at a time. Only `outgoing` is also used by the stream's transfers.
+        bytes_per_s_max: The bandwidth limit that `other` enforces, or 0 for no limit.
     """
 
     gateway: ServiceContext
@@ -38,6 +39,7 @@ class StreamPorts(msgspec.Struct, frozen=True):
     outgoing: OutgoingChanges
     other: PeerRegion
     observer: RegionMetrics
+    bytes_per_s_max: int = 0
 
     @property
     def stream(self) -> str:

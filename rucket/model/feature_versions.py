@@ -58,3 +58,4 @@ HOLDS_VERSION: Final = 7  # Regions report their replication progress by key.
 MOVES_VERSION: Final = 7  # A version that was moved between buckets names its source.
 REFETCH_VERSION: Final = 7  # Lost object data is fetched from another region.
 RESTRICTIONS_VERSION: Final = 7  # Restrictions overtake object data between regions.
+TRANSFERS_VERSION: Final = 7  # A region receives medium objects whole, and pieces of any size.

@@ -18,6 +18,7 @@ from __future__ import annotations
 import enum
 import struct
 import zlib
+from collections.abc import Callable
 from typing import Final, TypeVar
 
 import msgspec
@@ -65,13 +66,16 @@ MESSAGE_SIZE_BYTES_MAX: Final = 32 * 1024 * 1024
 PIECE_SIZE_BYTES_MAX: Final = 256 * 1024 * 1024
 CHANGES_PER_BATCH_MAX: Final = 2000
 
-_SAMPLE_SIZE_BYTES: Final = 16 * 1024
-_COMPRESSION_RATIO_MAX: Final = 0.85
+SAMPLE_SIZE_BYTES: Final = 16 * 1024
+COMPRESSION_RATIO_MAX: Final = 0.85
+
 _CRC: Final = struct.Struct(">I")
 _PLAIN, _COMPRESSED = b"\0", b"\1"
 
 T = TypeVar("T")
 Buffer = bytes | bytearray | memoryview
+Compressor = Callable[[Buffer], bytes | None]
+"""Returns the result of `compress`, or None if the data should be sent as it is."""
 
 
 class MalformedMessageError(ValueError):
@@ -274,26 +278,44 @@ class UploadRequest(Record, frozen=True):
         sender: the sending region. Regions can split and encrypt the same version differently, so
             only the region that started a transfer may resume it. Earlier releases leave this field
             empty.
+        piece_size_bytes: the piece size that the sender proposes. Earlier releases leave this 0.
     """
 
     name: str
     metadata: ObjectMetadata
     sender: str = ""
+    piece_size_bytes: int = 0
 
 
 class UploadState(Record, frozen=True):
-    """A transfer's ID and the piece numbers that have been received so far."""
+    """A transfer's ID and the piece numbers that have been received so far.
+
+    Attributes:
+        piece_size_bytes: the piece size with which the transfer began. This is 0 for the fixed size
+            of earlier releases.
+    """
 
     upload_id: bytes
     numbers: tuple[int, ...] = ()
+    piece_size_bytes: int = 0
 
 
 _encoder = msgspec.msgpack.Encoder()
 
 
-def encode_message(message: Record) -> bytes:
+def compress(data: Buffer) -> bytes:
+    """Compresses a message or a piece."""
+    return zlib.compress(data, 1)
+
+
+def _compress_if_smaller(data: Buffer) -> bytes | None:
+    sample = memoryview(data)[:SAMPLE_SIZE_BYTES]
+    return compress(data) if len(compress(sample)) < COMPRESSION_RATIO_MAX * len(sample) else None
+
+
+def encode_message(message: Record, compressor: Compressor = _compress_if_smaller) -> bytes:
     """Encodes a message for transmission."""
-    return _pack(_encoder.encode(message))
+    return b"".join(_pack(_encoder.encode(message), compressor))
 
 
 def decode_message(data: Buffer, kind: type[T]) -> T:
@@ -309,9 +331,9 @@ def decode_message(data: Buffer, kind: type[T]) -> T:
         raise MalformedMessageError(str(error)) from error
 
 
-def encode_piece(data: Buffer) -> bytes:
+def encode_piece(data: Buffer, compressor: Compressor = _compress_if_smaller) -> bytes:
     """Encodes a piece of an object for transmission."""
-    return _pack(data) + _CRC.pack(crc32c(data))
+    return b"".join((*_pack(data, compressor), _CRC.pack(crc32c(data))))
 
 
 def decode_piece(encoded: Buffer) -> bytes:
@@ -321,21 +343,18 @@ def decode_piece(encoded: Buffer) -> bytes:
         MalformedMessageError: the piece was corrupted in transit.
     """
     view = memoryview(encoded)
-    data = _unpack(view[: -_CRC.size], PIECE_SIZE_BYTES_MAX)
+    data = bytes(_unpack(view[: -_CRC.size], PIECE_SIZE_BYTES_MAX))
     if _CRC.unpack(view[-_CRC.size :])[0] != crc32c(data):
         raise MalformedMessageError("CRC32C mismatch in a transferred piece of an object")
     return data
 
 
-def _pack(data: Buffer) -> bytes:
-    """Compresses `data` if a sample of it compresses well."""
-    sample = memoryview(data)[:_SAMPLE_SIZE_BYTES]
-    if len(zlib.compress(sample, 1)) < _COMPRESSION_RATIO_MAX * len(sample):
-        return _COMPRESSED + zlib.compress(data, 1)
-    return b"".join((_PLAIN, data))
+def _pack(data: Buffer, compressor: Compressor) -> tuple[bytes, Buffer]:
+    compressed = compressor(data)
+    return (_PLAIN, data) if compressed is None else (_COMPRESSED, compressed)
 
 
-def _unpack(data: Buffer, size_bytes_max: int) -> bytes:
+def _unpack(data: Buffer, size_bytes_max: int) -> Buffer:
     view = memoryview(data)
     kind, rest = bytes(view[:1]), view[1:]
     if kind == _COMPRESSED:
@@ -352,4 +371,4 @@ def _unpack(data: Buffer, size_bytes_max: int) -> bytes:
         return plain
     if kind != _PLAIN or len(rest) > size_bytes_max:
         raise MalformedMessageError("the message has an unknown compression flag or is too large")
-    return bytes(rest)
+    return rest

@@ -31,6 +31,7 @@ from rucket.model.region_messages import (
 )
 from rucket.net.forwarded_call import ForwardedCall
 from rucket.net.http_client import REQUEST_ERRORS
+from rucket.net.link_compression import LinkCompression
 from rucket.observe.traces import TRACE_PARENT
 from rucket.ports.regions import ForwardedResponse, PeerRegion
 from rucket.ports.spans import begin_span
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
 
 CONNECT_TIMEOUT_S: Final = 5.0
 RESPONSE_TIMEOUT_S: Final = 60.0
-"""The response timeout, which allows for syncing changes and transferring a large piece."""
+"""How long a request may go without progress. Its total duration is not limited."""
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 
@@ -60,7 +61,7 @@ class RegionClient(PeerRegion):
 
     Args:
         nodes: one client for each node in the peer region. The clients authenticate with the local
-            region's certificate.
+            region's certificate, and should be paced (`rucket.net.paced_client`).
         wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 
@@ -72,6 +73,7 @@ class RegionClient(PeerRegion):
         self._preferred_index = 0
         self._wait_s = wait_s
         self._closed = threading.Event()
+        self._compression = LinkCompression()
 
     @property
     @override
@@ -85,7 +87,7 @@ class RegionClient(PeerRegion):
     @override
     def send_changes(self, batch: Batch) -> BatchResponse:
         response = self._decode_response(
-            self._send_request("POST", "/changes", encode_message(batch)), BatchResponse
+            self._send_request("POST", "/changes", self._encode(batch)), BatchResponse
         )
         if len(response.results) != len(batch.changes):
             raise RegionRejectedError(
@@ -95,12 +97,13 @@ class RegionClient(PeerRegion):
 
     @override
     def open_upload(self, request: UploadRequest) -> UploadState:
-        data = self._send_request("POST", "/uploads", encode_message(request))
+        data = self._send_request("POST", "/uploads", self._encode(request))
         return self._decode_response(data, UploadState)
 
     @override
     def send_piece(self, name: str, upload_id: bytes, number: int, data: Buffer) -> None:
-        self._send_request("PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", encode_piece(data))
+        body = encode_piece(data, self._compression.compress)
+        self._send_request("PUT", f"/uploads/{name}/{upload_id.hex()}/{number}", body)
 
     @override
     def read_keys(self, request: KeyRequest) -> KeyReply | None:
@@ -181,6 +184,9 @@ class RegionClient(PeerRegion):
         for node in self._nodes:
             node.close()
 
+    def _encode(self, message: Record) -> bytes:
+        return encode_message(message, self._compression.compress)
+
     def _decode_response(self, data: bytes, kind: type[T]) -> T:
         try:
             return decode_message(data, kind)
@@ -194,15 +200,16 @@ class RegionClient(PeerRegion):
         return self._body_of(self._exchange(method, path, body))
 
     def _request_if_supported(self, path: str, message: Record, kind: type[T]) -> T | None:
-        response = self._exchange("POST", path, encode_message(message))
+        response = self._exchange("POST", path, self._encode(message))
         if response.status == HTTPStatus.NOT_FOUND:
             return None
         return self._decode_response(self._body_of(response), kind)
 
     def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:
         with begin_span("ask region", **{"rucket.region": self._name}) as span:
+            begun_s = self._compression.now_s()
             self._throttle(len(body))
-            return self._first_response(
+            response = self._first_response(
                 lambda node: node.exchange(
                     method,
                     PATH + path,
@@ -212,6 +219,8 @@ class RegionClient(PeerRegion):
                     RESPONSE_TIMEOUT_S,
                 )
             )
+        self._compression.record_request(begun_s, len(body))
+        return response
 
     def _body_of(self, response: HttpResponse) -> bytes:
         if response.status == HTTPStatus.OK:

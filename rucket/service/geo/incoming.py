@@ -43,10 +43,12 @@ from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.admission import admit_changes
+from rucket.service.geo.received_data import store_received
 from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, fits_inline, store_small_blob
+from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.state.causality import newest_timestamp
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
@@ -448,12 +450,14 @@ class IncomingChanges:
     async def _store_data(self, sent: SentVersion, data: bytes) -> tuple[ObjectMetadata, Content]:
         """Stores received data according to this region's own storage and encryption settings."""
         context = self._context
-        metadata = self.with_local_key(sent)
+        metadata, sealer = self.with_local_key(sent), None
         if metadata.encryption is None and context.encryption.is_enabled:
             record, sealer = context.encryption.new_object(context.random)
-            assert sealer is not None, "encryption is enabled"
-            data = bytes(sealer.seal(data, is_last=True))
             metadata = msgspec.structs.replace(metadata, encryption=record)
+        if len(data) > UNCOUNTED_BYTES_MAX:
+            return metadata, await store_received(context, data, metadata.storage_class, sealer)
+        if sealer is not None:
+            data = bytes(sealer.seal(data, is_last=True))
         if fits_inline(context, len(data)):
             return metadata, Content(inline=data)
         blob_id = await store_small_blob(context, metadata.storage_class, data)

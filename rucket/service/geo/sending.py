@@ -6,7 +6,7 @@ The receiver keeps the pieces that have arrived, so an interrupted transfer can 
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -23,7 +23,7 @@ from rucket.service.geo.outgoing import MOVES_MAX, READ_ERRORS, current_content,
 from rucket.state.rows import find_statistics
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterable, Iterator
 
     from rucket.model.records import Content, ObjectMetadata, StreamPosition
     from rucket.ports.index import IndexReader
@@ -32,11 +32,18 @@ if TYPE_CHECKING:
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch, OutgoingChanges
     from rucket.service.geo.pending import PendingVersion
 
+T = TypeVar("T")
+
 CONCURRENT_TRANSFERS_MAX: Final = 3
 WAITING_MAX: Final = 1000
 PIECE_SIZE_BYTES: Final = 8 * 1024 * 1024
+"""The largest piece size that a sender proposes, and the only one that earlier releases use."""
+
 PIECE_COUNT_MAX: Final = 60_000
 """The maximum number of pieces. Piece numbers must fit in an unsigned 16-bit integer."""
+
+_SMALL_PIECE_COUNT_MAX: Final = 1000
+"""Each piece becomes an extent of the replica, so a huge object does not get small pieces."""
 
 _PAUSE_S: Final = 0.05
 
@@ -49,15 +56,41 @@ class Piece(NamedTuple):
     size_bytes: int
 
 
-def pieces_of(content: Content) -> Iterator[Piece]:
+def pieces_of(content: Content, size_bytes: int = 0) -> Iterator[Piece]:
     """Splits content into pieces. Piece boundaries align with the chunks of an encrypted object."""
-    size_bytes = PIECE_SIZE_BYTES
+    size_bytes = size_bytes or PIECE_SIZE_BYTES
     while sum(-(-extent.size_bytes // size_bytes) for extent in content.extents) > PIECE_COUNT_MAX:
         size_bytes *= 2
     for extent in content.extents:
         for start in range(0, extent.size_bytes, size_bytes):
             length = min(size_bytes, extent.size_bytes - start)
             yield Piece(extent.blob_id, extent.offset + start, length)
+
+
+class PieceSender:
+    """Schedules the requests of one transfer. This class sends one request at a time."""
+
+    def __init__(self, tasks: Tasks) -> None:
+        self._tasks = tasks
+
+    def piece_size_bytes(self) -> int:
+        """Returns the preferred size of a piece, which is a power of two."""
+        return PIECE_SIZE_BYTES
+
+    async def refresh(self, version: LargeVersion) -> LargeVersion:
+        """Returns the message that completes the transfer, once all pieces have arrived."""
+        return version
+
+    async def request(self, call: Callable[..., T], *arguments: Any) -> T:
+        """Sends the request that opens or completes the transfer."""
+        return await self._tasks.run_blocking(call, *arguments)
+
+    async def send_all(
+        self, pieces: Iterable[tuple[int, Piece]], send: Callable[[int, Piece], Awaitable[None]]
+    ) -> None:
+        """Calls `send` for each numbered piece. No call is running when this returns or raises."""
+        for number, piece in pieces:
+            await send(number, piece)
 
 
 async def send_pieces(
@@ -67,15 +100,23 @@ async def send_pieces(
     metadata: ObjectMetadata,
     content: Content,
     sender: str = "",
+    schedule: PieceSender | None = None,
 ) -> bytes:
     """Send a version's pieces, skipping any that the peer already has. Return the transfer ID."""
-    name = upload_name(metadata)
-    state = await tasks.run_blocking(peer.open_upload, UploadRequest(name, metadata, sender))
+    name, schedule = upload_name(metadata), schedule or PieceSender(tasks)
+    piece_bytes = schedule.piece_size_bytes()
+    while piece_bytes * _SMALL_PIECE_COUNT_MAX < metadata.size_bytes:
+        piece_bytes *= 2
+    request = UploadRequest(name, metadata, sender, min(piece_bytes, PIECE_SIZE_BYTES))
+    state = await schedule.request(peer.open_upload, request)
+
+    async def send(number: int, piece: Piece) -> None:
+        data = await tasks.run_blocking(outgoing.read_range, *piece)
+        await tasks.run_blocking(peer.send_piece, name, state.upload_id, number, data)
+
     received = frozenset(state.numbers)
-    for number, piece in enumerate(pieces_of(content), 1):
-        if number not in received:
-            data = await tasks.run_blocking(outgoing.read_range, *piece)
-            await tasks.run_blocking(peer.send_piece, name, state.upload_id, number, data)
+    pieces = enumerate(pieces_of(content, state.piece_size_bytes), 1)
+    await schedule.send_all((each for each in pieces if each[0] not in received), send)
     return state.upload_id
 
 
@@ -85,6 +126,7 @@ async def send_in_pieces(
     peer: PeerRegion,
     version: LargeVersion,
     index: IndexReader | None = None,
+    schedule: PieceSender | None = None,
 ) -> None:
     """Sends a version in pieces, skipping pieces that have already arrived.
 
@@ -102,10 +144,12 @@ async def send_in_pieces(
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "only object versions have data"
     sender, content, move_count = version.batch.region, version.content, 0
-    upload_id = None
+    upload_id, schedule = None, schedule or PieceSender(tasks)
     while upload_id is None:
         try:
-            upload_id = await send_pieces(tasks, outgoing, peer, sent.metadata, content, sender)
+            upload_id = await send_pieces(
+                tasks, outgoing, peer, sent.metadata, content, sender, schedule
+            )
         except READ_ERRORS as error:
             change = version.as_pending("").change
             if index is None:
@@ -117,12 +161,13 @@ async def send_in_pieces(
             if current == content or move_count == MOVES_MAX:
                 raise_unreadable(sent.key, error)
             content, move_count = current, move_count + 1
+    version = await schedule.refresh(version)
     if index is not None and _is_bucket_deleted(index, version):
         # The bucket's deletion can arrive before the tombstone, and the version would then undo it.
         raise FileNotFoundError(sent.key)
-    completed = msgspec.structs.replace(sent, upload_id=upload_id)
+    completed = msgspec.structs.replace(version.batch.changes[0], upload_id=upload_id)
     batch = msgspec.structs.replace(version.batch, changes=(completed,))
-    response = await tasks.run_blocking(peer.send_changes, batch)
+    response = await schedule.request(peer.send_changes, batch)
     if response.results not in ((Result.TAKEN,), (Result.GONE,)):
         raise RegionRejectedError(
             f"region {peer.name} has not received all pieces of a large object"

@@ -1,7 +1,9 @@
 """Receives large versions that another region sends in pieces.
 
 The pieces are stored as the parts of an upload that belongs to no bucket, so they survive
-connection failures and restarts.
+connection failures and restarts. The upload's initiator is the sending region, followed by ``/``
+and the piece size if the sender has chosen one. A sender that knows only the fixed size of earlier
+releases therefore never resumes a transfer with other pieces.
 """
 
 from __future__ import annotations
@@ -9,12 +11,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import RegionRejectedError
+from rucket.model.feature_versions import TRANSFERS_VERSION
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
-from rucket.model.region_messages import UploadState
+from rucket.model.region_messages import PIECE_SIZE_BYTES_MAX, UploadState
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.incoming import transfers_of, upload_name
-from rucket.service.s3.ingest import commit_new_blobs, ingest
+from rucket.service.geo.received_data import store_received
+from rucket.service.s3.ingest import commit_new_blobs
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateMultipartUpload, PutPart
 from rucket.state.inspection.recount import all_rows
 from rucket.state.outcomes import Committed
@@ -22,24 +27,26 @@ from rucket.state.rows import TRANSFERS_ID, find_upload, part_number_of_row
 from rucket.state.rules.encryption_rules import INACTIVE_KEY
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rucket.model.region_messages import UploadRequest
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.service.s3.ingest import Digest, Hasher
 
 
 async def open_upload(context: ServiceContext, request: UploadRequest) -> UploadState:
     """Opens or resumes the transfer of a version, and reports which pieces have already arrived."""
     name = upload_name(request.metadata)
+    piece_bytes = request.piece_size_bytes
+    is_supported = context.index.read(cluster_version) >= TRANSFERS_VERSION
+    if not (is_supported and 0 < piece_bytes <= PIECE_SIZE_BYTES_MAX):
+        piece_bytes = 0
 
     def find_started(snapshot: Snapshot) -> UploadState | None:
         for started in transfers_of(snapshot, name):
-            if started.initiator_id == request.sender:
+            sender, _, started_bytes = started.initiator_id.partition("/")
+            if sender == request.sender and (piece_bytes or not started_bytes):
                 parts = all_rows(snapshot, Table.PARTS, started.upload_id)
                 numbers = tuple(part_number_of_row(key) for key, _ in parts)
-                return UploadState(started.upload_id, numbers)
+                return UploadState(started.upload_id, numbers, int(started_bytes or 0))
         return None
 
     if (state := await context.index.query(find_started)) is not None:
@@ -55,7 +62,8 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
         encryption=context.encryption.new_record(context.random) if is_sealed else None,
     )
     upload_id = new_commit_id(context)
-    upload = MultipartUpload(upload_id, 0, request.sender, template)
+    initiator = f"{request.sender}/{piece_bytes}" if piece_bytes else request.sender
+    upload = MultipartUpload(upload_id, 0, initiator, template)
     outcome = await context.commits.commit(
         CreateMultipartUpload(upload_id, TRANSFERS_ID, name, upload)
     )
@@ -69,7 +77,7 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
             "the receiving region has not joined the other regions. Run `rucket geo join` in "
             "that region"
         )
-    return UploadState(upload_id)
+    return UploadState(upload_id, (), piece_bytes)
 
 
 async def store_piece(
@@ -83,43 +91,8 @@ async def store_piece(
         return False
     template = upload.template
     stream_id, sealer = context.encryption.new_part(template.encryption, context.random)
-    ingested = await ingest(
-        context, _Piece(data), template.storage_class, may_be_inline=False, sealer=sealer
-    )
+    content = await store_received(context, data, template.storage_class, sealer)
     part = Part(0, len(data), "", stream_id=stream_id)
     commit_id = new_commit_id(context)
-    command = PutPart(commit_id, TRANSFERS_ID, name, upload_id, number, part, ingested.content)
-    return isinstance(await commit_new_blobs(context, command, ingested.content), Committed)
-
-
-class _Piece:
-    """Wraps one piece of a transferred version so that it can be read like a request body.
-
-    The piece has already been verified, and does not need an ETag.
-    """
-
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-        self.size_bytes: int | None = len(data)
-        self.md5: Digest = _NoDigest()
-
-    async def read(self) -> bytes:
-        """Returns all data on the first call, and empty bytes afterwards."""
-        data, self._data = self._data, b""
-        return data
-
-    def hashers(self) -> Sequence[Hasher]:
-        """Returns an empty tuple, because the data does not need to be hashed."""
-        return ()
-
-    def verify(self) -> None:
-        """Does nothing, because the data has already been verified."""
-
-
-class _NoDigest:
-    def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """Does nothing, because the digest is never used."""
-
-    def digest(self) -> bytes:
-        """Returns an empty digest."""
-        return b""
+    command = PutPart(commit_id, TRANSFERS_ID, name, upload_id, number, part, content)
+    return isinstance(await commit_new_blobs(context, command, content), Committed)

@@ -9,8 +9,6 @@ from rucket.model.records import StreamPosition
 from rucket.service.geo.renames import combine_renames
 from rucket.state.changes import (
     BucketChange,
-    RemovalChange,
-    VersionChange,
     changes_of,
     find_changed_bucket,
     has_renamed_bucket,
@@ -101,29 +99,6 @@ def read_changes(
         needs_full_sync=needs_full_sync,
         by_record=by_record,
     )
-
-
-def access_changes(changes: list[Change], stalled_at: StreamPosition) -> list[Change]:
-    """Selects the changes to identities and bucket settings, which may overtake a stalled stream.
-
-    Deletions of objects must wait, because they could remove the other region's only copy of data
-    whose replacement has not arrived. Deletions of buckets must wait for those of their objects
-    (see `find_changed_bucket`).
-    """
-    return [
-        BucketChange(change.name, stalled_at.hlc) if isinstance(change, BucketChange) else change
-        for change in changes
-        if not isinstance(change, VersionChange | RemovalChange)
-    ]
-
-
-def attribute_changes(changes: list[Change]) -> list[Change]:
-    """Selects the changes to the ACLs, tags and locks of existing versions."""
-    return [
-        change
-        for change in changes
-        if isinstance(change, VersionChange) and change.changed_hlc and not change.former_names
-    ]
 
 
 def has_later_bucket_deletion(index: IndexReader, changes: Sequence[Change], hlc: int) -> bool:

@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import logging
 import math
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +26,6 @@ import msgspec
 
 from rucket.jobs.region_changes import ChangedRows, has_later_bucket_deletion, read_changes
 from rucket.jobs.region_handshakes import Handshakes
-from rucket.jobs.region_overtaking import Overtaking
 from rucket.jobs.region_ports import StreamPorts
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.region_status import Phase, StreamStatus
@@ -49,13 +47,19 @@ from rucket.service.geo.joining import join_if_new
 from rucket.service.geo.moves import MoveOrder
 from rucket.service.geo.relayed_removals import relayed_removals
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STATE_KEY, decode_state
-from rucket.state.changes import BucketChange, changes_of, should_replicate
+from rucket.state.changes import (
+    BucketChange,
+    RemovalChange,
+    VersionChange,
+    changes_of,
+    should_replicate,
+)
 from rucket.state.commands import StreamNote, decode_command
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.model.region_messages import BatchResponse
     from rucket.ports.index import Snapshot
@@ -94,12 +98,17 @@ class _ClockAheadError(Exception):
 class RegionStream:
     """Sends changes to another region.
 
+    Args:
+        wait_for_lane: Gives the lane for restrictions a head start (`rucket.jobs.restrictions`).
+
     Attributes:
         name: The stream name under which the position is stored.
         lag_reported_at_s: See `WatchedStream`.
     """
 
-    def __init__(self, ports: StreamPorts) -> None:
+    def __init__(
+        self, ports: StreamPorts, wait_for_lane: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
         self._ports = ports
         self._tasks = ports.tasks
         self._clock = ports.gateway.clock
@@ -107,7 +116,7 @@ class RegionStream:
         self._status = StreamStatus(ports)
         self._handshakes = Handshakes(ports)
         self._withholding = Withholding(ports, self._handshakes)
-        self._overtaking = Overtaking(ports, self._handshakes, self._withholding)
+        self._wait_for_lane = wait_for_lane
         self._moves = MoveOrder(
             ports.gateway.settings.region,
             ports.tasks,
@@ -181,9 +190,6 @@ class RegionStream:
         except RegionUnreachableError as error:
             return await self._handle_failure(Phase.UNREACHABLE, str(error))
         except RegionRejectedError as error:
-            if self._position is not None:
-                with suppress(OperatingError):
-                    await self._on_refusal(self._uploads.resume_position(self._position))
             return await self._handle_failure(Phase.REFUSED, str(error))
         except OperatingError:
             self.reset()  # A failed transfer is repeated only from the committed position.
@@ -197,10 +203,6 @@ class RegionStream:
         self._sync_uploads.cancel()
         self._retries.reset()
         self._next_sync_step = self._position = self._full_sync = self._committed = None
-
-    async def _on_refusal(self, stalled_at: StreamPosition) -> None:
-        """Sends what must not wait for refused data. `stalled_at` precedes all unfinished work."""
-        await self._overtaking.send_access_changes(stalled_at)
 
     async def _handle_failure(self, phase: Phase, reason: str) -> float:
         """Reverts to the committed position and returns an exponential backoff delay."""
@@ -422,6 +424,9 @@ class RegionStream:
 
     async def _prepare(self, changes: Sequence[Change], *, is_scan: bool) -> Sequence[Change]:
         """Returns the changes to send. Every list of changes passes here, in order."""
+        has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
+        if self._wait_for_lane is not None and has_settings and not is_scan:
+            await self._wait_for_lane()
         return await self._moves.prepare(await self._withholding.filter(changes), is_scan=is_scan)
 
     async def _send_changes(

@@ -25,6 +25,7 @@ import msgspec
 
 from rucket.model.crc32c import crc32c
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.grant_order import GrantOrder  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -221,6 +222,7 @@ class Batch(Record, frozen=True):
             and accepted. The receiver records this position.
         told_after: an earlier position that the receiver has confirmed. A receiver that no longer
             has that position has lost data, and refuses the batch.
+        order: set if the batch overtakes object data (`rucket.service.geo.early_changes`).
     """
 
     region: str
@@ -228,6 +230,7 @@ class Batch(Record, frozen=True):
     changes: tuple[SentChange, ...]
     told: StreamPosition | None = None
     told_after: StreamPosition | None = None
+    order: GrantOrder | None = None
 
 
 @enum.unique

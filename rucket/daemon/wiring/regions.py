@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.region_comparison import RegionComparison
 from rucket.jobs.region_replication import RegionStream, StreamPorts
+from rucket.jobs.restrictions.lane import RestrictionLane
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.net.http.server import HttpServer
+    from rucket.observe.replication_metrics import RegionMetrics
     from rucket.ports.asgi import Application
     from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
@@ -133,6 +135,7 @@ class StreamParts(NamedTuple):
     stream: RegionStream
     backlog: BacklogWatch
     comparison: RegionComparison
+    restrictions: RestrictionLane
 
 
 def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
@@ -145,6 +148,8 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         return []
     observer, local_region = job_ports.observers.regions(), settings.server.region
     comparison_metrics = ComparisonMetrics()
+    # New clients have their own connections and their own share of `geo.max_bytes_per_s`.
+    lane_clients = resources.connect_regions()
     streams = []
     for name, client in clients.items():
         logs = resources.open_log(), resources.open_log()
@@ -155,15 +160,26 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
             local_region, indexes[0], context.blobs, context.encryption, sealing_key
         )
         ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer)
-        stream = RegionStream(ports)
+        lane = RestrictionLane(_lane_ports(job_ports, lane_clients[name], observer))
+        stream = RegionStream(ports, lane.wait_until_ahead)
         backlog = BacklogWatch(context, tasks, stream, logs[1])
         comparison = RegionComparison(
             _comparison_ports(job_ports, client),
             comparison_metrics,
             settings.geo.compare_interval_s,
         )
-        streams.append(StreamParts(name, stream, backlog, comparison))
+        streams.append(StreamParts(name, stream, backlog, comparison, lane))
     return streams
+
+
+def _lane_ports(job_ports: JobPorts, client: PeerRegion, observer: RegionMetrics) -> StreamPorts:
+    context, resources = job_ports.context, job_ports.resources
+    index, settings = resources.open_index(), context.settings
+    outgoing = OutgoingChanges(
+        settings.region, index, context.blobs, context.encryption, settings.sealing_key
+    )
+    tasks = resources.create_tasks(1)
+    return StreamPorts(context, tasks, index, resources.open_log(), outgoing, client, observer)
 
 
 def _comparison_ports(job_ports: JobPorts, client: PeerRegion) -> ComparisonPorts:

@@ -11,13 +11,19 @@ import msgspec
 
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress, GrantOrder
+from rucket.model.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import pending_versions
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.grants.held_grants import PROGRESS, PROGRESS_STREAM, reported_progress
+from rucket.state.grants.held_grants import (
+    PROGRESS,
+    PROGRESS_STREAM,
+    held_grants,
+    reported_progress,
+)
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
 
 if TYPE_CHECKING:
@@ -73,6 +79,21 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
     if progress != stored:
         await _commit(context, StreamNote(region.encode(), PROGRESS.encode(progress)))
     return is_reliable
+
+
+def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
+    """Describes the oldest held grants that wait for object changes from a region."""
+    holds, progress = Holds(), reported_progress(snapshot).get(region)
+    for grant in held_grants(snapshot, HOLDS_PER_JOB_MAX).values():
+        if progress is not None and any(
+            each.region == region
+            or (not each.region and progress.complete_hlc(grant.bucket) < each.hlc)
+            for each in grant.awaited
+        ):
+            subject = f"bucket {grant.bucket}" if grant.bucket else "users, keys or roles"
+            detail = f"new permissions of {subject} must follow object changes from region {region}"
+            holds.add(Hold(HoldReason.REGION_BEHIND, detail, grant.bucket))
+    return list(holds)
 
 
 async def forget_removed_regions(context: ServiceContext) -> None:

@@ -14,22 +14,16 @@ from rucket.model.errors import (
     RegionUnreachableError,
 )
 from rucket.model.key_messages import ObjectRef
-from rucket.model.records import AccessKey, User
-from rucket.model.region_messages import SentAccessKey, SentBucket, SentRemoval
+from rucket.model.region_messages import SentBucket, SentRemoval
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.key_sync import KeySync
 from rucket.service.geo.peers import Peer
 from rucket.service.geo.watermarks import replicated_from_region
 from rucket.state.commands import (
-    ChangeObject,
-    DeleteAccessKey,
     DeleteBucket,
     DeleteObject,
-    ObjectChanges,
-    PutAccessKey,
     PutBucketConfiguration,
-    PutUser,
 )
 from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
 
@@ -179,35 +173,16 @@ async def test_claims_hold_amid_random_faults(seed, version):
 
 @each_size
 @each_version
-async def test_a_revocation_overtakes_versions_that_a_full_region_refuses(size_bytes, version):
+async def test_versions_that_a_full_region_refuses_arrive_once_it_has_space(size_bytes, version):
     async with synced_pair(version) as pair:
-        pair.peer.is_full, pair.peer.others = True, []
+        pair.peer.is_full = True
         for number in range(10):
             pair.put(str(number), size_bytes)
-        pair.apply(PutUser, User("alice", "c" * 64, "Alice"), must_be_new=True)
-        pair.apply(PutAccessKey, AccessKey("KEY", "alice", b""))
-        pair.apply(DeleteAccessKey, "alice", "KEY")
-        pair.apply(PutBucketConfiguration, 1, "bucket", "policy", None)
         await pair.run()
-        assert {SentAccessKey, SentBucket} <= {type(each) for each in pair.peer.others}
         assert pair.status("0") == "PENDING"
         pair.peer.is_full = False
         await pair.run()
         assert pair.peer.objects == pair.objects
-
-
-async def test_an_object_acl_overtakes_versions_that_a_full_region_refuses():
-    async with synced_pair() as pair:
-        pair.put("public")
-        await pair.run()
-        pair.peer.is_full = True
-        pair.put("refused")
-        private = ObjectChanges(acl=b"private")
-        for key in ("refused", "public"):
-            pair.apply(ChangeObject, 1, key, None, private, bucket_name="bucket", region="us")
-        await pair.run()
-        assert pair.peer.acls == {"public": b"private"}
-        assert pair.status("refused") == "PENDING"
 
 
 def _peer_of(pair):

@@ -1,0 +1,245 @@
+"""Sends permission changes to another region ahead of the replication stream.
+
+The lane follows the log with its own position, thread and connection, and never carries object
+bytes. It tells the receiver what each change must follow and how far the stream has come, so the
+receiver can apply restrictions at once and hold grants (`rucket.state.grants.holding`).
+
+The stream still sends every change. The lane therefore skips whatever it cannot deliver for good,
+and only the stream reports the state of the link.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.jobs.restrictions.outbox import LaneProgress, Outbox
+from rucket.jobs.runner import Job, StepResult
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError
+from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.region_messages import PROTOCOL_VERSION, Result
+from rucket.ports.jobs import JobName
+from rucket.service.geo.early_changes import for_earlier_release
+from rucket.service.geo.grant_order import (
+    catching_up_sync,
+    delivery_report,
+    forget_removed_regions,
+    grants_waiting_for,
+)
+from rucket.state.changes import BucketChange, EntityChange, VersionChange
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import StreamNote
+from rucket.state.entity_kinds import KINDS
+from rucket.state.rows import applied_position
+from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.rules.stream_rules import stream_note, stream_position
+
+if TYPE_CHECKING:
+    from rucket.jobs.region_ports import StreamPorts
+    from rucket.jobs.restrictions.outbox import Origin
+    from rucket.model.grant_order import GrantOrder
+    from rucket.model.holds import Hold
+    from rucket.model.region_messages import Batch
+    from rucket.ports.index import Snapshot
+    from rucket.state.changes import Change
+
+PROGRESS_KEY: Final = b"restrictions"
+
+_CHANGES_PER_MESSAGE: Final = 200
+_POLL_S: Final = 0.05
+_RETRY_S: Final = 0.5
+_REFRESH_S: Final = 5.0
+"""The interval of handshakes, of unchanged reports, and of commits of the position."""
+
+_UPGRADE_POLL_S: Final = 1.0
+_LIST_INTERVAL_S: Final = 1.0
+_HEAD_START_S_MAX: Final = 2.0
+_HEAD_START_POLL_S: Final = 0.005
+
+_logger = logging.getLogger(__name__)
+
+
+class RestrictionLane:
+    """Sends the permission changes of this region to one other region.
+
+    Args:
+        ports: Ports that the replication stream does not share.
+    """
+
+    def __init__(self, ports: StreamPorts) -> None:
+        self._ports = ports
+        self._now_s = ports.gateway.clock.monotonic_s
+        self._outbox: Outbox | None = None
+        self._peer_version = 0
+        self._reported: GrantOrder | None = None
+        self._rescanned: tuple[int, int] | None = None
+        self._sent_number = 0
+        self._holds: list[Hold] = []
+        self._listed_at_s = -math.inf
+        self._handshake_at_s = self._sent_at_s = self._saved_at_s = self._retry_at_s = -math.inf
+
+    def job(self) -> Job:
+        """Returns the lane's job, which an operator pauses together with the stream.
+
+        Its holds are the grants in this region that wait for changes from the other region.
+        """
+
+        async def step() -> StepResult:
+            return StepResult(await self.step())
+
+        return Job(
+            name=JobName.REGION_REPLICATION,
+            part=f"{self._ports.other.name} restrictions",
+            step=step,
+            leader_only=True,
+            retry_s=_RETRY_S,
+            corruption_retry_s=_RETRY_S,
+            stand_by=self.reset,
+            holds=lambda: self._holds,
+        )
+
+    def reset(self) -> None:
+        """Discards in-memory progress, because another node may advance the stored position."""
+        self._outbox = self._reported = self._rescanned = None
+        self._holds = []
+        self._handshake_at_s = -math.inf
+
+    async def wait_until_ahead(self) -> None:
+        """Waits briefly until the lane has sent all current changes to identities and buckets.
+
+        A grant that the stream delivers first is held until the lane's report arrives, so a client
+        would see the new setting a moment before it works.
+        """
+        context = self._ports.gateway
+        applied, _ = context.index.read(applied_position)
+        deadline_s = self._now_s() + _HEAD_START_S_MAX
+        while self._outbox and self._sent_number < applied and self._now_s() < deadline_s:
+            await context.tasks.sleep(_HEAD_START_POLL_S)
+
+    async def step(self) -> float:
+        """Sends the next changes and returns the delay until the next step.
+
+        Raises:
+            OperatingError: The local region cannot be read or written at the moment.
+        """
+        if self._outbox is None:
+            await forget_removed_regions(self._ports.gateway)
+            self._outbox = self._ports.gateway.index.read(self._load)
+        if (outbox := self._outbox) is None:
+            return _POLL_S
+        found = await self._ports.tasks.run_blocking(self._read, outbox)
+        has_read, report, local_version = found
+        if report is None:
+            self.reset()
+            return _POLL_S
+        has_sent = False
+        if self._now_s() >= self._retry_at_s:
+            try:
+                has_sent = await self._send(outbox, report, local_version)
+            except (RegionUnreachableError, RegionRejectedError) as error:
+                _logger.debug("restrictions for region %s: %s", self._ports.other.name, error)
+                # The lane keeps reading the log, so that it is up to date when the link returns.
+                self._retry_at_s, self._handshake_at_s = self._now_s() + _RETRY_S, -math.inf
+        if not outbox.has_settings:
+            self._sent_number = outbox.position.sequence_number
+        if local_version >= RESTRICTIONS_VERSION:
+            await self._save(outbox, report)
+        return 0.0 if has_read or has_sent else _POLL_S
+
+    def _load(self, snapshot: Snapshot) -> Outbox | None:
+        """Returns None until the stream has begun, which first sends all identities anyway."""
+        ports = self._ports
+        position = stream_position(snapshot, ports.stream)
+        if position is None or not joined_region_name(snapshot):
+            return None
+        note = stream_note(snapshot, ports.stream, PROGRESS_KEY)
+        progress = LaneProgress(position, position.hlc)
+        return Outbox(ports.index, ports.log, LaneProgress.decode(note) if note else progress)
+
+    def _read(self, outbox: Outbox) -> tuple[bool, GrantOrder | None, int]:
+        with self._ports.index.snapshot() as snapshot:
+            report = delivery_report(snapshot, self._ports.stream)
+            sync = catching_up_sync(snapshot, self._ports.stream)
+            version = cluster_version(snapshot)
+            if self._now_s() - self._listed_at_s >= _LIST_INTERVAL_S:
+                self._holds = grants_waiting_for(snapshot, self._ports.other.name)
+                self._listed_at_s = self._now_s()
+        if sync is not None and (period := (sync.since_hlc, sync.told_from_hlc)) != self._rescanned:
+            # The other region may have lost what the lane has sent.
+            self._rescanned = period
+            outbox.rescan(sync.since_hlc)
+        return outbox.collect(), report, version
+
+    async def _send(self, outbox: Outbox, report: GrantOrder, local_version: int) -> bool:
+        """Sends one message if there is any news. Returns whether changes were delivered."""
+        ports, queued = self._ports, outbox.peek(_CHANGES_PER_MESSAGE)
+        await self._refresh_handshake()
+        holds_grants = min(local_version, self._peer_version) >= RESTRICTIONS_VERSION
+        has_news = report != self._reported or self._now_s() - self._sent_at_s > _REFRESH_S
+        if not queued and not (holds_grants and has_news):
+            return False
+        changes = [each for each in queued if self._is_supported(each)]
+        # The receiver knows whether a deleted and recreated bucket has been deleted there yet.
+        current = [BucketChange(c.name) if isinstance(c, BucketChange) else c for c in changes]
+        sent = await ports.tasks.run_blocking(
+            partial(ports.outgoing.build_batch, current, with_data=False)
+        )
+        batch = _ordered(sent.batch, queued, report, holds_grants=holds_grants)
+        if holds_grants or batch.changes:
+            response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
+            if Result.AHEAD in response.results:
+                self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
+                return False
+        self._reported, self._sent_at_s = report, self._now_s()
+        unsent = set(changes[sent.change_count :])
+        outbox.remove([each for each in queued if each not in unsent])
+        return bool(queued)
+
+    def _is_supported(self, change: Change) -> bool:
+        is_entity = isinstance(change, EntityChange)
+        return not is_entity or KINDS[change.key.kind].since_version <= self._peer_version
+
+    async def _refresh_handshake(self) -> None:
+        """Learns the other region's cluster version, and keeps the connection open."""
+        ports = self._ports
+        interval_s = _REFRESH_S if self._peer_version >= RESTRICTIONS_VERSION else _UPGRADE_POLL_S
+        if self._now_s() - self._handshake_at_s < interval_s:
+            return
+        found = await ports.tasks.run_blocking(ports.other.handshake, ports.gateway.settings.region)
+        if (found.protocol_version, found.region) != (PROTOCOL_VERSION, ports.other.name):
+            raise RegionRejectedError(f"the server is not region {ports.other.name}")
+        self._peer_version, self._handshake_at_s = found.cluster_version, self._now_s()
+
+    async def _save(self, outbox: Outbox, report: GrantOrder) -> None:
+        if outbox.has_moved and outbox.is_empty and self._now_s() - self._saved_at_s >= _REFRESH_S:
+            progress = outbox.progress(report.progress.complete_hlc())
+            await self._ports.commit_notes(
+                StreamNote(PROGRESS_KEY, msgspec.msgpack.encode(progress))
+            )
+            outbox.has_moved, self._saved_at_s = False, self._now_s()
+
+
+def _ordered(
+    batch: Batch, queued: dict[Change, Origin | None], report: GrantOrder, *, holds_grants: bool
+) -> Batch:
+    """Adds what the receiver needs to hold grants, or removes the grants if it cannot hold them."""
+    progress, cleared, prerequisites = report.progress, [], {}
+    for change, origin in queued.items():
+        if origin is None:
+            continue
+        if isinstance(change, VersionChange):
+            scope = change.bucket_name
+        else:
+            scope = change.name if isinstance(change, BucketChange) else ""
+            prerequisites[origin.hlc] = origin.needs_hlc
+        if origin.needs_hlc <= progress.complete_hlc(scope):
+            cleared.append(origin.hlc)
+    if not holds_grants:
+        return for_earlier_release(batch, frozenset(cleared), progress.complete_hlc())
+    progress = msgspec.structs.replace(progress, prerequisites=prerequisites)
+    order = msgspec.structs.replace(report, progress=progress, cleared=tuple(cleared))
+    return msgspec.structs.replace(batch, order=order)

@@ -1,0 +1,202 @@
+"""Collects the permission changes that a lane has to send, and what each of them must follow."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from rucket.jobs.region_changes import read_changes
+from rucket.jobs.restrictions.rescans import changed_settings, changed_versions
+from rucket.model.errors import CorruptionError, LogPositionLostError
+from rucket.model.records import UNDECODABLE, Hlc, Record, StreamPosition
+from rucket.state.changes import BucketChange, RemovalChange, VersionChange
+from rucket.state.rows import applied_position
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from rucket.ports.index import IndexReader
+    from rucket.ports.log import LogReader
+    from rucket.state.changes import Change
+
+QUEUED_MAX: Final = 10_000
+LAG_RECORDS_MAX: Final = 20_000
+"""If more log records are unread, the index shows a revocation sooner than the log does."""
+
+_READ_SIZE_BYTES_MAX: Final = 1024 * 1024
+_BUCKETS_MAX: Final = 1000
+
+
+class LaneProgress(Record, frozen=True):
+    """The durable state of a lane.
+
+    Attributes:
+        position: All permission changes up to this position have been sent.
+        last_changes: For recently changed buckets, the timestamp of the last object change.
+        floor_hlc: No other bucket has a later object change.
+    """
+
+    position: StreamPosition
+    floor_hlc: Hlc
+    last_changes: dict[str, Hlc] = msgspec.field(default_factory=dict)
+
+    @classmethod
+    def decode(cls, encoded: bytes) -> LaneProgress:
+        """Decodes a stream note.
+
+        Raises:
+            CorruptionError: The note is invalid.
+        """
+        try:
+            return msgspec.msgpack.decode(encoded, type=cls)
+        except UNDECODABLE as error:
+            raise CorruptionError("the progress of a region's restrictions", str(error)) from error
+
+
+class Origin(NamedTuple):
+    """The timestamp of a change, and of the last earlier object change in its scope."""
+
+    hlc: int
+    needs_hlc: int
+
+
+class _Queue:
+    """Changes to send, from the log or from a rescan. A rescan does not know their origins."""
+
+    def __init__(self, scan: Callable[[int], Iterator[list[Change]]]) -> None:
+        self.changes: dict[Change, Origin | None] = {}
+        self._scan = scan
+        self._pages: Iterator[list[Change]] | None = None
+        self._running_since_hlc: int | None = None
+        self._next_since_hlc: int | None = None
+
+    @property
+    def is_scanning(self) -> bool:
+        return self._running_since_hlc is not None or self._next_since_hlc is not None
+
+    def rescan(self, since_hlc: int) -> None:
+        owed = self._next_since_hlc
+        self._next_since_hlc = since_hlc if owed is None else min(since_hlc, owed)
+
+    def read_page(self) -> bool:
+        """Continues a rescan if the queue has space. Returns whether it did."""
+        if not self.is_scanning or len(self.changes) >= QUEUED_MAX // 2:
+            return False
+        if self._running_since_hlc is None:
+            self._running_since_hlc, self._next_since_hlc = self._next_since_hlc, None
+        assert self._running_since_hlc is not None, "a rescan is owed"
+        # A generator ends with its first error, so a failed read starts the rescan again.
+        pages, self._pages = self._pages or self._scan(self._running_since_hlc), None
+        if (page := next(pages, None)) is None:
+            self._running_since_hlc = None
+            return True
+        self._pages = pages
+        for change in page:
+            self.changes.setdefault(change, None)
+        return True
+
+
+class Outbox:
+    """Follows the log for one lane. Its methods are called from one thread at a time.
+
+    Identities and bucket settings are sent before attributes of versions, so that a bulk change of
+    tags or ACLs does not delay a revocation.
+
+    Attributes:
+        position: The position up to which the log has been read.
+        has_moved: Whether the log has had more than progress records since this was last cleared.
+    """
+
+    def __init__(self, index: IndexReader, log: LogReader, progress: LaneProgress) -> None:
+        self._index = index
+        self._log = log
+        self.position = progress.position
+        self.has_moved = False
+        self._floor_hlc = progress.floor_hlc
+        self._last_changes = dict(progress.last_changes)
+        self._last_hlc = max([self._floor_hlc, *self._last_changes.values()])
+        self._settings = _Queue(lambda since_hlc: changed_settings(index, since_hlc))
+        self._versions = _Queue(lambda since_hlc: changed_versions(index, since_hlc))
+        self._scanned_number = self.position.sequence_number
+
+    @property
+    def has_settings(self) -> bool:
+        """Whether changes to identities or bucket settings are waiting to be sent."""
+        return bool(self._settings.changes)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether everything up to `position` has been sent."""
+        return not any(
+            each.changes or each.is_scanning for each in (self._settings, self._versions)
+        )
+
+    def rescan(self, since_hlc: int) -> None:
+        """Arranges to send every permission that has changed after a timestamp."""
+        self._settings.rescan(since_hlc)
+        self._versions.rescan(since_hlc)
+
+    def collect(self) -> bool:
+        """Reads the next log records and index rows. Returns whether there were any. Blocks."""
+        has_read = len(self._settings.changes) < QUEUED_MAX and self._read_log()
+        return self._settings.read_page() or self._versions.read_page() or has_read
+
+    def peek(self, count: int) -> dict[Change, Origin | None]:
+        """Returns the changes to send next."""
+        return dict(islice((self._settings.changes or self._versions.changes).items(), count))
+
+    def remove(self, changes: list[Change]) -> None:
+        """Removes changes that the other region has stored."""
+        for change in changes:
+            queue = self._versions if isinstance(change, VersionChange) else self._settings
+            del queue.changes[change]
+
+    def progress(self, complete_hlc: int) -> LaneProgress:
+        """Returns the state to store, without the object changes that have arrived."""
+        self._forget_until(min(complete_hlc, self._last_hlc))
+        return LaneProgress(self.position, self._floor_hlc, dict(self._last_changes))
+
+    def _forget_until(self, hlc: int) -> None:
+        self._floor_hlc = floor_hlc = max(self._floor_hlc, hlc)
+        self._last_hlc = max(self._last_hlc, floor_hlc)
+        self._last_changes = {k: v for k, v in self._last_changes.items() if v > floor_hlc}
+
+    def _read_log(self) -> bool:
+        try:
+            found = read_changes(self._index, self._log, self.position, _READ_SIZE_BYTES_MAX)
+        except LogPositionLostError:
+            self.rescan(self.position.hlc)
+            self.position = StreamPosition(*self._index.read(applied_position))
+            self._forget_until(self.position.hlc)
+            self.has_moved = True
+            return True
+        read_number = max(self._scanned_number, self.position.sequence_number)
+        if found.applied - read_number > LAG_RECORDS_MAX:
+            self._settings.rescan(self.position.hlc)
+            self._scanned_number = found.applied
+        for hlc, changes in found.by_record:
+            for change in changes:
+                self._add(change, hlc)
+        if len(self._last_changes) > _BUCKETS_MAX:
+            self._forget_until(sorted(self._last_changes.values())[-_BUCKETS_MAX // 2])
+        self.position = found.position
+        self.has_moved |= found.needs_commit
+        return found.has_records
+
+    def _add(self, change: Change, hlc: int) -> None:
+        if isinstance(change, BucketChange):
+            self._settings.changes[change] = self._origin_in(change.name, hlc)
+        elif not isinstance(change, VersionChange | RemovalChange):
+            self._settings.changes[change] = Origin(hlc, self._last_hlc)
+        else:
+            if isinstance(change, VersionChange) and change.changed_hlc:
+                if len(self._versions.changes) < QUEUED_MAX:
+                    self._versions.changes[change] = self._origin_in(change.bucket_name, hlc)
+                else:
+                    self._versions.rescan(hlc - 1)
+            self._last_changes[change.bucket_name] = self._last_hlc = hlc
+
+    def _origin_in(self, bucket: str, hlc: int) -> Origin:
+        return Origin(hlc, self._last_changes.get(bucket, self._floor_hlc))

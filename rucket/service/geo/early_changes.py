@@ -1,0 +1,247 @@
+"""Selects the parts of a batch that may overtake object data.
+
+A receiver of cluster version 7 merges identities and bucket settings whole, because it holds their
+grants (`rucket.state.grants.holding`). It takes only the restricting part of a version's ACL and
+locks. A receiver of an earlier release cannot tell these apart, so the sender leaves out everything
+that is not a revocation. In both cases, the replication stream delivers the rest later.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from rucket.model.configurations import (
+    ACL,
+    POLICY,
+    PUBLIC_ACCESS_BLOCK,
+    PublicAccessBlock,
+    encode_configuration,
+    find_configuration,
+)
+from rucket.model.region_messages import (
+    BatchResponse,
+    Result,
+    SentAccessKey,
+    SentBucket,
+    SentEntity,
+    SentUser,
+    SentVersion,
+)
+from rucket.policy.access_control_list import (
+    ALL_USERS,
+    AUTHENTICATED_USERS,
+    FULL_CONTROL,
+    AccessControlList,
+    Grant,
+    stored_acl,
+)
+from rucket.service.geo.grant_order import record_progress
+from rucket.state.entities import is_denial
+from rucket.state.grants.effects import (
+    ATTRIBUTE_EFFECTS,
+    DOCUMENT_EFFECTS,
+    ENTITY_EFFECTS,
+    Effect,
+    revokes,
+)
+from rucket.state.object_lock import COMPLIANCE
+from rucket.state.object_versions import find_version, name_of
+from rucket.state.registers import RegisterKind, recorded_changes
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Mapping
+
+    from rucket.model.records import BucketInfo, BucketState, ObjectMetadata
+    from rucket.model.region_messages import Batch, SentChange
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+
+
+async def receive_early_changes(
+    context: ServiceContext, batch: Batch, merge: Callable[[Batch], Awaitable[BatchResponse]]
+) -> BatchResponse:
+    """Merges a batch that overtakes object data. What is left out counts as taken."""
+    assert batch.order is not None, "the batch comes from the restriction lane"
+    # The report comes first, so that a grant that overtakes nothing is never held.
+    is_reliable = await record_progress(context, batch.region, batch.order)
+    cleared = frozenset(batch.order.cleared if is_reliable else ())
+
+    def select(snapshot: Snapshot) -> tuple[Batch, list[int]]:
+        states = [each if _is_mergeable(snapshot, each) else None for each in batch.buckets]
+        changes = [
+            _stored_part(snapshot, batch.buckets[each.bucket], each, cleared)
+            if isinstance(each, SentVersion)
+            else each
+            for each in batch.changes
+        ]
+        return _without_gaps(batch, states, changes)
+
+    selected, sources = await context.index.query(select)
+    response = await merge(msgspec.structs.replace(selected, order=None))
+    results = dict(zip(sources, response.results, strict=True))
+    ordered = (results.get(index, Result.TAKEN) for index in range(len(batch.changes)))
+    return BatchResponse(tuple(ordered), response.ahead_ms)
+
+
+def _is_mergeable(snapshot: Snapshot, state: BucketState) -> bool:
+    """Returns False if a bucket was deleted, which must follow the deletions of its objects."""
+    known = recorded_changes(snapshot, RegisterKind.REMOVAL, state.name)
+    return all(hlc <= known.get(owner, 0) for owner, hlc in state.removed.items())
+
+
+def _stored_part(
+    snapshot: Snapshot, state: BucketState, sent: SentVersion, cleared: Collection[int]
+) -> SentVersion | None:
+    """Limits a change to what restricts the stored version. Returns None if there is no version."""
+    bucket, remote = find_bucket(snapshot, state.name), sent.metadata
+    found = bucket and find_version(snapshot, bucket.bucket_id, sent.key, name_of(remote))
+    if not found or remote.history is None:
+        return None
+    local, values, changed = found[0], dict[str, Any](), dict(remote.history.changed)
+    for name, hlc in remote.history.changed.items():
+        if hlc in cleared or _restricts(name, remote, local):
+            continue
+        if name == "acl":
+            # The timestamp lets the complete ACL replace this one when the stream delivers it.
+            values[name], changed[name] = encode_configuration(_common_acl(local, remote)), hlc - 1
+        else:
+            values[name] = getattr(local, name)
+            del changed[name]
+    return _with_attributes(sent, values, changed)
+
+
+def _restricts(name: str, remote: ObjectMetadata, local: ObjectMetadata | None) -> bool:
+    """Returns whether an attribute takes no protection from `local`, or from any unknown state."""
+    if name == "acl":
+        if local is None:
+            return _is_private(remote.acl, remote.owner_id)
+        granted = stored_acl(remote.acl, remote.owner_id).grants
+        return set(granted) <= set(_common_acl(local, remote).grants)
+    if name == "retention":
+        if (new := remote.retention) is None or new.mode == COMPLIANCE:
+            return new is not None
+        return local is not None and (
+            local.retention is None or local.retention.retain_until_ms <= new.retain_until_ms
+        )
+    if name == "legal_hold":
+        return remote.legal_hold
+    return ATTRIBUTE_EFFECTS.get(name) is Effect.NONE
+
+
+def _common_acl(first: ObjectMetadata, second: ObjectMetadata) -> AccessControlList:
+    """Returns the ACL that allows exactly what the ACLs of both versions allow."""
+    grants = []
+    for one in stored_acl(first.acl, first.owner_id).grants:
+        for other in stored_acl(second.acl, second.owner_id).grants:
+            permission = other.permission if one.permission == FULL_CONTROL else one.permission
+            grantee = other if _includes(one, other) else one
+            if other.permission in (permission, FULL_CONTROL) and _includes(other, grantee):
+                grants.append(msgspec.structs.replace(grantee, permission=permission))
+    return AccessControlList(tuple(dict.fromkeys(grants)))
+
+
+def _includes(wider: Grant, narrower: Grant) -> bool:
+    if wider.group in (ALL_USERS, AUTHENTICATED_USERS):
+        return wider.group == ALL_USERS or narrower.group != ALL_USERS
+    return (wider.grantee_id, wider.group) == (narrower.grantee_id, narrower.group)
+
+
+def _is_private(acl: bytes | None, owner_id: str) -> bool:
+    return all(grant.grantee_id == owner_id for grant in stored_acl(acl, owner_id).grants)
+
+
+def _with_attributes(
+    sent: SentVersion, values: Mapping[str, Any], changed: dict[str, int]
+) -> SentVersion:
+    assert sent.metadata.history is not None, "the version has been changed"
+    history = msgspec.structs.replace(sent.metadata.history, changed=changed)
+    metadata = msgspec.structs.replace(sent.metadata, **values, history=history)
+    return msgspec.structs.replace(sent, metadata=metadata, former_names=())
+
+
+def for_earlier_release(batch: Batch, cleared: Collection[int], complete_hlc: int) -> Batch:
+    """Limits a batch to revocations, and to changes that overtake nothing in their scope.
+
+    Args:
+        cleared: The timestamps of the changes whose scope has no earlier changes waiting.
+        complete_hlc: The timestamp up to which all changes have arrived.
+    """
+
+    def is_cleared(hlc: int) -> bool:
+        return hlc <= complete_hlc or hlc in cleared
+
+    states = [_revoking_settings(each, is_cleared, complete_hlc) for each in batch.buckets]
+    changes = [_revoking_change(each, is_cleared) for each in batch.changes]
+    return _without_gaps(batch, states, changes)[0]
+
+
+def _revoking_change(change: SentChange, is_cleared: Callable[[int], bool]) -> SentChange | None:
+    match change:
+        case SentUser():
+            return change if change.user is None or change.user.is_disabled else None
+        case SentAccessKey():
+            return None if change.secret else change
+        case SentEntity(entity=entity):
+            # A credential must not exist without its limits, which may have been left out.
+            is_credential = ENTITY_EFFECTS[entity.key.kind] is Effect.CREDENTIAL
+            is_safe = revokes(entity) or (is_cleared(entity.newest_hlc) and not is_credential)
+            return change if is_safe else None
+        case SentVersion(metadata=metadata) if metadata.history is not None:
+            changed = {
+                name: hlc
+                for name, hlc in metadata.history.changed.items()
+                if is_cleared(hlc) or _restricts(name, metadata, None)
+            }
+            return _with_attributes(change, {}, changed) if changed else None
+        case _:
+            return change if isinstance(change, SentBucket) else None
+
+
+def _revoking_settings(
+    state: BucketState, is_cleared: Callable[[int], bool], complete_hlc: int
+) -> BucketState | None:
+    """Leaves documents out together with their timestamps, so the receiver keeps its own."""
+    bucket = state.bucket
+    if bucket is None or max(state.removed.values(), default=0) > complete_hlc:
+        return None
+    changed = {
+        name: hlc
+        for name, hlc in state.changed.items()
+        if is_cleared(hlc) or hlc == bucket.created_hlc or _is_revocation(bucket, name)
+    }
+    documents = {name: value for name, value in bucket.configurations.items() if name in changed}
+    bucket = msgspec.structs.replace(bucket, configurations=documents)
+    return msgspec.structs.replace(state, bucket=bucket, changed=changed)
+
+
+def _is_revocation(bucket: BucketInfo, name: str) -> bool:
+    document = bucket.configurations.get(name)
+    if name == POLICY:
+        return is_denial(document)
+    if name == ACL:
+        return _is_private(document, bucket.owner_id)
+    if name == PUBLIC_ACCESS_BLOCK:
+        block = find_configuration(bucket, name, PublicAccessBlock)
+        return block is not None and block.ignore_public_acls and block.restrict_public_buckets
+    effect = DOCUMENT_EFFECTS.get(name)
+    return effect is Effect.NONE or (effect is Effect.EXPIRY and document is None)
+
+
+def _without_gaps(
+    batch: Batch, states: list[BucketState | None], changes: list[SentChange | None]
+) -> tuple[Batch, list[int]]:
+    """Returns a batch without the missing buckets and changes, and each change's former index."""
+    kept = {index: state for index, state in enumerate(states) if state is not None}
+    numbers = {index: number for number, index in enumerate(kept)}
+    selected: dict[int, SentChange] = {}
+    for index, change in enumerate(changes):
+        if isinstance(change, SentVersion | SentBucket):
+            if change.bucket in numbers:
+                selected[index] = msgspec.structs.replace(change, bucket=numbers[change.bucket])
+        elif isinstance(change, SentUser | SentAccessKey | SentEntity):
+            selected[index] = change
+    buckets, sent = tuple(kept.values()), tuple(selected.values())
+    return msgspec.structs.replace(batch, buckets=buckets, changes=sent), list(selected)

@@ -1,0 +1,319 @@
+"""Restrictions on buckets and versions overtake object data, and grants do not."""
+
+from dataclasses import replace
+
+import pytest
+
+from rucket.jobs.restrictions import outbox
+from rucket.model import configurations as documents
+from rucket.model.configurations import PublicAccessBlock, encode_configuration
+from rucket.model.grant_order import EARLIER_ACCESS
+from rucket.model.records import Retention
+from rucket.policy.access_control_list import canned_acl
+from rucket.policy.requester import Requester
+from rucket.service.geo.former_peers import record_removal_of_peers
+from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.pending import pending_note
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.state.changes import BucketChange, VersionChange
+from rucket.state.commands import DeleteBucket, EndStream, StreamNote
+from rucket.state.grants.held_grants import held_grants
+from rucket.state.grants.holding import EARLIER_STATES_MAX
+from rucket.state.object_versions import name_of
+from rucket.state.rows import applied_position
+from rucket.state.rules.bucket_merging import bucket_state
+from tests.unit.jobs.restrictions.lanes import OWNER, connected, deliver_all, public
+
+POLICY = documents.POLICY
+BLOCK = encode_configuration(PublicAccessBlock(*[True] * 4))
+STRANGER = Requester("stranger", "stranger", "", account_id="1" * 12)
+YEAR_2100_MS = 4_102_444_800_000
+each_release = pytest.mark.parametrize("version", [6, 7])
+
+
+def acl(name):
+    return encode_configuration(canned_acl(name, OWNER, OWNER))
+
+
+def attributes(region):
+    version = region.version("secret")
+    return version.acl, version.legal_hold, version.retention, version.history
+
+
+async def pair(sites, version=7):
+    eu, us = await connected(sites, "eu", "us", last_version=version)
+    return eu, us, eu.links["us"]
+
+
+@each_release
+@pytest.mark.parametrize("change", [(POLICY, None), (documents.PUBLIC_ACCESS_BLOCK, BLOCK)])
+async def test_a_restriction_overtakes_objects(sites, version, change):
+    eu, us, link = await pair(sites, version)
+    await eu.configure(POLICY, public(""))
+    await deliver_all(eu, us)
+    assert us.allows("secret")
+    await eu.put("backlog")
+    await eu.configure(*change)
+    await link.run_lane()
+    assert not us.allows("secret")
+
+
+@each_release
+async def test_a_bucket_is_published_only_after_its_secrets_are_deleted(sites, version):
+    eu, us, link = await pair(sites, version)
+    await eu.delete("secret")
+    await eu.configure(POLICY, public(""))
+    await link.run_lane()
+    assert not us.allows("secret")
+    await link.deliver()
+    assert us.allows("other")
+    assert EARLIER_ACCESS not in us.bucket().configurations
+
+
+@each_release
+async def test_a_grant_does_not_wait_for_another_bucket(sites, version):
+    eu, us, link = await pair(sites, version)
+    await eu.create("busy")
+    await eu.put("backlog", "busy")
+    await link.run_lane()
+    link.restart()
+    await eu.configure(POLICY, public(""))
+    await link.run_lane()
+    assert us.allows("secret")
+
+
+async def test_a_request_must_pass_every_policy_while_a_change_waits(sites):
+    eu, us, link = await pair(sites)
+    await eu.configure(POLICY, public("a", "b", "d"))
+    await deliver_all(eu, us)
+    await eu.put("backlog")
+    for prefixes, allowed in [("bcd", "bd"), ("abc", "b")]:
+        await eu.configure(POLICY, public(*prefixes))
+        await link.run_lane()
+        assert "".join(filter(us.allows, "abcd")) == allowed
+    assert bucket_state(us.site.index, "bucket") == bucket_state(eu.site.index, "bucket")
+    await link.deliver()
+    assert "".join(filter(us.allows, "abcd")) == "abc"
+
+
+async def test_a_lifted_deny_still_applies_to_the_owner_while_it_waits(sites):
+    eu, us, link = await pair(sites)
+    owner = Requester(OWNER, "owner", "")
+    await eu.configure(POLICY, public("").replace(b"Allow", b"Deny"))
+    await deliver_all(eu, us)
+    await eu.delete("secret")
+    await eu.configure(POLICY, None)
+    await link.run_lane()
+    assert not us.allows("secret", owner)
+    await link.deliver()
+    assert us.allows("secret", owner)
+
+
+async def test_many_waiting_policies_keep_the_bucket_row_small(sites):
+    eu, us, link = await pair(sites)
+    await eu.delete("secret")
+    for number in range(EARLIER_STATES_MAX + 2):
+        await eu.configure(POLICY, public("", str(number)))
+        await link.run_lane(2)
+    assert len(us.bucket().configurations[EARLIER_ACCESS]) < 100
+    assert not us.allows("secret")
+
+
+async def test_a_delayed_grant_does_not_undo_a_later_revocation(sites):
+    eu, us, link = await pair(sites)
+    await eu.put("backlog")
+    await eu.configure(POLICY, public(""))
+    await link.run_lane()
+    await us.configure(POLICY, None)
+    await deliver_all(eu, us)
+    assert not us.allows("secret")
+    assert not eu.allows("secret")
+
+
+async def test_a_local_change_replaces_a_held_setting(sites):
+    eu, us, link = await pair(sites)
+    await eu.put("backlog")
+    await eu.configure(POLICY, public("a"))
+    await link.run_lane()
+    await us.configure(POLICY, public(""))
+    assert us.allows("secret")
+    assert not held_grants(us.site.index)
+
+
+@pytest.mark.parametrize("path", ["small object", "full sync", "third region"])
+async def test_a_grant_is_held_on_every_path(sites, path):
+    eu, ap, us = await connected(sites, "eu", "ap", "us")
+    await eu.put("secret")
+    await eu.put("small")
+    await eu.configure(POLICY, public(""))
+    if path == "small object":
+        small = VersionChange(
+            eu.bucket().bucket_id, "bucket", "small", name_of(eu.version("small"))
+        )
+        await eu.site.send_changes(us.site, [small])
+    elif path == "full sync":
+        await eu.site.send_changes(us.site, [BucketChange("bucket")])
+    else:
+        await eu.links["ap"].deliver()
+        await ap.put("relayed")
+        await ap.links["us"].deliver()
+    assert POLICY in us.bucket().configurations
+    assert not us.allows("secret")
+    await eu.links["us"].deliver()  # The third region is not needed for the release.
+    assert us.allows("secret")
+
+
+async def test_a_grant_waits_for_a_full_sync_and_for_pending_versions(sites):
+    eu, us, link = await pair(sites)
+    since_hlc = applied_position(eu.site.index)[1]
+    await eu.put("secret")
+    await eu.configure(POLICY, public(""))
+    sync = FullSync(since_hlc=since_hlc, told_from_hlc=applied_position(eu.site.index)[1])
+    await link.note(StreamNote(FULL_SYNC_KEY, sync.encode()))
+    await link.deliver()
+    assert not us.allows("secret")
+    change = VersionChange(1, "bucket", "secret", name_of(eu.version("secret")))
+    pending = pending_note(change, 1, "unreadable")
+    await link.note(StreamNote(FULL_SYNC_KEY, None), pending)
+    await link.run_lane()
+    assert not us.allows("secret")
+    await link.note(StreamNote(pending.key, None))
+    await link.run_lane()
+    assert us.allows("secret")
+
+
+async def test_a_region_that_lost_changes_ignores_the_reported_progress(sites):
+    eu, us, link = await pair(sites)
+    await eu.delete("secret")
+    await eu.configure(POLICY, public(""))
+    link.is_cut = True
+    await link.deliver()
+    await us.site.commit(EndStream, "heard/eu")
+    link.is_cut = False
+    await link.run_lane()
+    assert not us.allows("secret")
+
+
+async def test_the_job_list_shows_a_held_grant(sites):
+    eu, us, link = await pair(sites)
+    await eu.put("backlog")
+    await eu.configure(POLICY, public(""))
+    await link.run_lane()
+    back = us.links["eu"]
+    await back.run_lane(1)
+    assert [(each.reason, each.scope) for each in back.lane.job().holds()] == [
+        ("region-behind", "bucket")
+    ]
+    await link.deliver()
+    await back.run_lane(1)
+    assert not back.lane.job().holds()
+
+
+async def test_removing_a_region_releases_its_grants(sites):
+    eu, us, link = await pair(sites)
+    await eu.put("backlog")
+    await eu.configure(POLICY, public(""))
+    await link.run_lane()
+    assert not us.allows("secret")
+    settings = replace(us.site.gateway.settings, other_regions=(), region_rank=0)
+    await record_removal_of_peers(replace(us.site.gateway, settings=settings))
+    assert us.allows("secret")
+
+
+@each_release
+async def test_the_deletion_of_a_bucket_does_not_overtake_its_objects(sites, version):
+    eu, us, link = await pair(sites, version)
+    before = bucket_state(us.site.index, "bucket")
+    await eu.delete("secret")
+    await eu.commit(DeleteBucket, "bucket")
+    await link.run_lane()
+    assert bucket_state(us.site.index, "bucket") == before
+
+
+@each_release
+async def test_locks_overtake_objects_but_their_releases_do_not(sites, version):
+    eu, us, link = await pair(sites, version)
+    await eu.put("backlog")
+    retention = Retention("COMPLIANCE" if version == 6 else "GOVERNANCE", YEAR_2100_MS)
+    await eu.configure(documents.OBJECT_LOCK, b"enabled")
+    await eu.change("secret", legal_hold=True, retention=retention)
+    await link.run_lane()
+    assert documents.OBJECT_LOCK in us.bucket().configurations
+    await eu.change("secret", legal_hold=False)
+    if version == 7:
+        await eu.change("secret", retention=Retention("GOVERNANCE", YEAR_2100_MS - 1))
+    await link.run_lane()
+    assert (us.version("secret").legal_hold, us.version("secret").retention) == (True, retention)
+    await link.deliver()
+    assert attributes(us) == attributes(eu)
+
+
+async def test_only_the_narrowing_part_of_an_object_acl_overtakes_objects(sites):
+    eu, us, link = await pair(sites)
+    await eu.change("secret", acl=acl("public-read"))
+    await link.run_lane()
+    assert us.allows("secret")
+    await link.deliver()
+    await eu.put("backlog")
+    for name in ("authenticated-read", "public-read"):
+        await eu.change("secret", acl=acl(name))
+        await link.run_lane()
+        assert (us.allows("secret"), us.allows("secret", STRANGER)) == (False, True)
+    await link.deliver()
+    assert attributes(us) == attributes(eu)
+
+
+@each_release
+async def test_removing_expiry_rules_overtakes_objects(sites, version):
+    eu, us, link = await pair(sites, version)
+    await eu.configure(documents.LIFECYCLE, b"rules")
+    await deliver_all(eu, us)
+    await eu.put("backlog")
+    await eu.configure(documents.LIFECYCLE, None)
+    await link.run_lane()
+    assert documents.LIFECYCLE not in us.bucket().configurations
+
+
+@pytest.mark.parametrize("fault", ["outage", "new leader", "truncated log", "full queue"])
+async def test_restrictions_overtake_objects_after_a_fault(sites, monkeypatch, fault):
+    eu, us, link = await pair(sites)
+    keys = ["secret", "b", "c", "d"]
+    for key in keys:
+        await eu.put(key)
+        await eu.change(key, acl=acl("public-read"))
+    await eu.configure(POLICY, public(""))
+    await deliver_all(eu, us)
+    monkeypatch.setattr(outbox, "QUEUED_MAX", 2 if fault == "full queue" else 100)
+    link.is_cut = True
+    await eu.put("backlog")
+    await eu.configure(POLICY, None)
+    for key in keys:
+        await eu.change(key, acl=acl("private"))
+    await link.run_lane()
+    if fault == "truncated log":
+        link.truncate_log()
+    if fault in ("new leader", "truncated log"):
+        link.restart()
+    link.is_cut = False
+    await link.run_lane()
+    assert not any(map(us.allows, keys))
+
+
+async def test_a_lane_that_is_far_behind_finds_a_revocation_in_the_index(sites, monkeypatch):
+    eu, us, link = await pair(sites)
+    await eu.configure(POLICY, public(""))
+    await deliver_all(eu, us)
+    monkeypatch.setattr(outbox, "LAG_RECORDS_MAX", 50)
+    for number in range(200):
+        await eu.put(str(number))
+    await eu.configure(POLICY, None)
+    await link.run_lane(10)  # This reads half of the log.
+    assert not us.allows("secret")
+
+
+async def test_idle_lanes_commit_nothing(sites):
+    eu, us, link = await pair(sites)
+    await link.run_lane()
+    before = [applied_position(each.site.index) for each in (eu, us)]
+    await link.run_lane()
+    assert [applied_position(each.site.index) for each in (eu, us)] == before

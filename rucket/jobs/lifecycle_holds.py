@@ -15,7 +15,7 @@ from rucket.model.holds import Hold, HoldReason
 from rucket.ports.index import Table
 from rucket.service.database_holds import database_hold
 from rucket.service.geo.comparison.notes import may_lack_version
-from rucket.service.geo.restoring import may_rejoin
+from rucket.service.geo.rejoining import may_rejoin
 from rucket.state.causality import deletion_hlc
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import TOMBSTONE

@@ -72,9 +72,9 @@ from rucket.service.context import GatewayContext, HostNames, ServiceContext, Se
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
-from rucket.service.geo.joining import stored_region_name
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.region_commits import RegionCommits
+from rucket.service.geo.rejoining import DetachedCommits
 from rucket.service.notifications.origins import AttributedCommits
 from rucket.service.open_readers import OpenReaders
 from rucket.service.upload_memory import TransferMemory, UploadMemory
@@ -501,8 +501,8 @@ def _build_client(
             global_writes = GlobalWrites(index_reader, outgoing, peers, tasks, service_settings)
             coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
         local_commits = RegionCommits(local_commits, local_region, global_writes)
-    elif stored_region := index.read(stored_region_name):
-        local_commits = RegionCommits(local_commits, stored_region)
+    else:
+        local_commits = DetachedCommits(local_commits, index_reader, settings.server.region)
     members = None if cluster is None else cluster.members
     context = ServiceContext(
         index=index_reader,

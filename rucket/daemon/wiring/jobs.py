@@ -50,7 +50,7 @@ from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import GarbageMetrics
-from rucket.service.geo.joining import stored_region_name
+from rucket.service.geo.rejoining import records_changes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -168,8 +168,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             settings, ports, cluster.members, repair, throttle, governor, freshness
         )
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
-    stored_region = context.index.read(stored_region_name)
-    if streams or stored_region:
+    if streams or context.index.read(records_changes):
         jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]

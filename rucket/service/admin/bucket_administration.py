@@ -29,6 +29,7 @@ from rucket.service.authorization.acl_modes import (
     is_public,
 )
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.rejoining import refuse_until_rejoined
 from rucket.service.identity.user_administration import get_user
 from rucket.service.identity.users import user_name_of
 from rucket.service.node_versions import require_version
@@ -106,6 +107,7 @@ async def transfer_bucket(context: ServiceContext, name: str, user_name: str) ->
             "A bucket's owner cannot be changed in a multi-region deployment. Instead, copy the "
             "objects into a bucket that the new owner has created."
         )
+    refuse_until_rejoined(context, "Changing the owner of a bucket")
     owner_id = get_user(context, user_name).canonical_id
     with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)

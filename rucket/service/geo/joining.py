@@ -13,7 +13,8 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo import restoring
+from rucket.service.geo.rejoining import is_recorded_restore
+from rucket.service.geo.unrecorded_changes import record_bucket_settings, record_deleted_keys
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.registers import RegisterKind, find_register
@@ -74,17 +75,11 @@ async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
     return JoinResult(context.settings.region, buckets, users, is_planned)
 
 
-def stored_region_name(snapshot: Snapshot) -> str:
-    """Returns the name under which this store has joined other regions, or an empty string.
-
-    Such a store must record its deletions even while `[geo]` is missing from its settings. The
-    other regions would otherwise restore the deleted data when replication resumes.
-    """
-    name = joined_region_name(snapshot)
-    return "" if name == restoring.JOINED_AS else name
-
-
 async def _join(context: ServiceContext) -> None:
+    if not context.index.read(is_recorded_restore):
+        # An earlier release did not mark every store that it restored from a region's backup.
+        await record_bucket_settings(context)
+        await record_deleted_keys(context)
     commit_id = new_commit_id(context)
     committed(await context.commits.commit(JoinRegions(commit_id, context.settings.region)))
 

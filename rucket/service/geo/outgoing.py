@@ -28,6 +28,7 @@ from rucket.model.region_messages import (
     SentVersion,
 )
 from rucket.service.geo.pending import PendingVersion
+from rucket.service.geo.rejoining import former_name
 from rucket.service.identity.key_wrapping import export_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
@@ -162,9 +163,10 @@ class OutgoingChanges:
 
     def build_batch(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""
-        builder = _BatchBuilder(self._region, self._sealing_key)
         count = 0
         with self._index.snapshot() as snapshot:
+            origin = former_name(snapshot, self._region)
+            builder = _BatchBuilder(self._region, origin, self._sealing_key)
             for source, change in enumerate(changes):
                 builder.add_change(snapshot, change, source)
                 count += 1
@@ -292,8 +294,9 @@ def _as_pending(buckets: Sequence[BucketState], sent: SentChange, reason: str) -
 class _BatchBuilder:
     """Collects the changed rows, without object data."""
 
-    def __init__(self, region: str, sealing_key: bytes) -> None:
+    def __init__(self, region: str, origin: str | None, sealing_key: bytes) -> None:
         self._region = region
+        self._origin = origin
         self._sealing_key = sealing_key
         self.buckets: dict[str, BucketState] = {}
         self.sent: list[SentChange] = []
@@ -318,7 +321,7 @@ class _BatchBuilder:
                     return
                 if state.bucket.bucket_id != change.bucket_id:
                     return  # The bucket was deleted or renamed, which is replicated separately.
-                bucket = self._bucket_index(state)
+                bucket, origin = self._bucket_index(state), self._origin
                 for metadata, content in find_changed_versions(snapshot, change):
                     version_content = None if metadata.is_delete_marker else content
                     version_ref = change.bucket_name, change.key, name_of(metadata)
@@ -329,6 +332,7 @@ class _BatchBuilder:
                         metadata,
                         winner=winner,
                         former_names=change.former_names,
+                        origin="" if origin is None else origin or metadata.home_region,
                     )
                     self._add(sent, source, version_content)
             case RemovalChange():

@@ -21,7 +21,7 @@ from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
 )
-from rucket.model.feature_versions import EXPIRATIONS_VERSION, SET_ASIDE_VERSION
+from rucket.model.feature_versions import SET_ASIDE_VERSION
 from rucket.model.records import Record
 from rucket.model.region_messages import (
     Result,
@@ -37,6 +37,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.rejoining import JOINED_AS, record_origin
 from rucket.service.geo.sending import pieces_of
 from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.notifications.set_aside import restore_set_aside
@@ -49,7 +50,6 @@ from rucket.state.commands import (
     StreamNote,
 )
 from rucket.state.entity_kinds import required_cluster_version
-from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note
@@ -71,12 +71,6 @@ STREAM: Final = "restore"
 """The name of the stream that records the progress of a restore."""
 
 _PROGRESS_KEY: Final = b"progress"
-_REJOIN_STREAM: Final = "rejoin"
-_DEADLINE_KEY: Final = b"deadline"
-_REJOIN_MS: Final = 24 * 60 * 60 * 1000
-"""After this time, the other regions may have purged tombstones that a restored region needs."""
-
-JOINED_AS: Final = "restoring"
 _REFUSED: Final = frozenset({Result.WANTED, Result.NOT_NOW, Result.CLASHES})
 _SETTLED: Final = frozenset({Result.TAKEN, Result.GONE})
 _SMALL_CONCURRENCY: Final = 10
@@ -91,13 +85,6 @@ _MS_PER_S: Final = 1000
 def is_restoring(snapshot: Snapshot) -> bool:
     """Returns whether a restore is running or was interrupted."""
     return stream_note(snapshot, STREAM, _PROGRESS_KEY) is not None
-
-
-def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
-    """Returns whether a region's backup was restored recently, and the region has not rejoined."""
-    deadline = stream_note(snapshot, _REJOIN_STREAM, _DEADLINE_KEY)
-    is_recent = deadline is not None and now_ms < int.from_bytes(deadline)
-    return is_recent and not joined_region_name(snapshot)
 
 
 class RestoreProgress(Record, frozen=True):
@@ -176,6 +163,7 @@ class Restore:
         run = self._context.tasks.run_blocking
         await self._await_cluster_version()
         full_sync: FullSync | None = await self._begin()
+        await record_origin(self._context, self._source.index)
         while full_sync is not None:
             changes, following = await run(full_sync.next, self._source.index)
             await self._restore(changes)
@@ -184,22 +172,11 @@ class Restore:
             full_sync = following
         # Events come last, because their consumers may read the objects.
         await restore_set_aside(self._context, self._source.index)
-        await self._record_rejoin_deadline()
+        await record_origin(self._context, self._source.index)  # This renews the deadline.
         commit_id = self._new_id()
         committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
         committed(await self._context.commits.commit(EndStream(self._new_id(), STREAM)))
         return self._report
-
-    async def _record_rejoin_deadline(self) -> None:
-        """Records the deadline for `may_rejoin` if the backup has replicated buckets."""
-        context = self._context
-        replicated = await context.tasks.run_blocking(
-            self._source.index.read, lambda rows: registers_of(rows, RegisterKind.BUCKET, "")
-        )
-        if replicated and context.index.read(cluster_version) >= EXPIRATIONS_VERSION:
-            note = StreamNote(_DEADLINE_KEY, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8))
-            command = NoteStream(self._new_id(), _REJOIN_STREAM, None, (note,))
-            committed(await context.commits.commit(command))
 
     def _new_id(self) -> bytes:
         return new_commit_id(self._context)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.ports.index import Table
+from rucket.state.rows import JOINED_REGION_NAME, REJOIN_STREAM, ordered
 from rucket.store.backups.manifest import RowChunk
 from rucket.store.checkpoints.checkpoint_format import (
     FRAME_HEADER_SIZE_BYTES,
@@ -61,7 +62,7 @@ def split_into_chunks(batches: Iterable[list[TableRow]]) -> Iterator[list[TableR
     size_bytes = 0
     for batch in batches:
         for row in batch:
-            if row[0] in _EXCLUDED_TABLES:
+            if row[0] in _EXCLUDED_TABLES and not _describes_origin(row):
                 continue
             if rows and (
                 row[0] is not rows[0][0]
@@ -74,6 +75,13 @@ def split_into_chunks(batches: Iterable[list[TableRow]]) -> Iterator[list[TableR
             size_bytes += len(row[1]) + len(row[2]) + len(row[3])
     if rows:
         yield rows
+
+
+def _describes_origin(row: TableRow) -> bool:
+    """Returns whether a row shows a restore that the backed-up store has had peers."""
+    if row[0] is Table.STREAMS:
+        return row[1].startswith(ordered(REJOIN_STREAM))
+    return row[0] is Table.META and row[1] == JOINED_REGION_NAME
 
 
 def describe_chunk(rows: list[TableRow]) -> RowChunk:

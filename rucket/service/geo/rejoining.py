@@ -1,0 +1,175 @@
+"""Keeps a store that runs without `[geo]` able to rejoin the other regions.
+
+Such a store either has joined before, or was restored from the backup of a region. Its changes
+need replication timestamps and tombstones, or the other regions would undo them. A change that
+cannot be merged at all is refused.
+
+::
+
+    STREAMS   ordered("rejoin"), "deadline"     a restore found signs of replication in its backup
+                                 "region"       the name of the backed-up region, if it is known
+                                 "standalone"   a restore found that its backup had no peers
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from typing_extensions import override
+
+from rucket.model.errors import InvalidRequest
+from rucket.model.feature_versions import ADMISSION_VERSION, EXPIRATIONS_VERSION
+from rucket.ports.commits import Commits
+from rucket.ports.index import Table
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import DeleteObject, NoteStream, StreamNote
+from rucket.state.rows import REJOIN_STREAM
+from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.rules.stream_rules import stream_note
+
+if TYPE_CHECKING:
+    from rucket.model.records import Record
+    from rucket.ports.index import IndexReader, Snapshot
+    from rucket.service.context import ServiceContext
+
+JOINED_AS: Final = "restoring"
+"""The region name of a store while a backup is being restored into it."""
+
+_DEADLINE_KEY: Final = b"deadline"
+_REGION_KEY: Final = b"region"
+_STANDALONE_KEY: Final = b"standalone"
+_REJOIN_MS: Final = 24 * 60 * 60 * 1000
+"""How long a restored store is expected to rejoin, if it may never have had peers."""
+
+
+def stored_region_name(snapshot: Snapshot) -> str:
+    """Returns the name under which this store has joined other regions, or an empty string."""
+    name = joined_region_name(snapshot)
+    return "" if name == JOINED_AS else name
+
+
+def is_restored_region(snapshot: Snapshot) -> bool:
+    """Returns whether this store was restored from a backup with signs of replication."""
+    return _note(snapshot, _DEADLINE_KEY) is not None
+
+
+def records_changes(snapshot: Snapshot) -> bool:
+    """Returns whether this store keeps timestamps and tombstones even without `[geo]`."""
+    return bool(stored_region_name(snapshot)) or is_restored_region(snapshot)
+
+
+def is_recorded_restore(snapshot: Snapshot) -> bool:
+    """Returns whether this store is a restored region whose changes have all been recorded."""
+    return _note(snapshot, _REGION_KEY) is not None
+
+
+def may_have_unrecorded_changes(snapshot: Snapshot) -> bool:
+    """Returns whether an earlier release may have restored this region and then changed it."""
+    return is_restored_region(snapshot) and not is_recorded_restore(snapshot)
+
+
+def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
+    """Returns whether a region's backup was restored recently, and the region has not rejoined."""
+    deadline = _note(snapshot, _DEADLINE_KEY)
+    is_recent = deadline is not None and now_ms < int.from_bytes(deadline)
+    return is_recent and not joined_region_name(snapshot)
+
+
+def former_name(snapshot: Snapshot, region: str) -> str | None:
+    """Returns the name under which this store's data was replicated before a restore or a rename.
+
+    The result is None if there was no such name, and empty if the backup did not include it.
+    """
+    if (joined := stored_region_name(snapshot)) not in ("", region):
+        return joined
+    return (_note(snapshot, _REGION_KEY) or b"").decode() if is_restored_region(snapshot) else None
+
+
+async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
+    """Records whether the backup that is being restored belongs to a region."""
+    name = await context.tasks.run_blocking(backup.read, _backed_up_region)
+    version, notes = context.index.read(cluster_version), []
+    if name is not None and version >= EXPIRATIONS_VERSION:
+        notes.append(StreamNote(_DEADLINE_KEY, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8)))
+    if version >= ADMISSION_VERSION:
+        key = _STANDALONE_KEY if name is None else _REGION_KEY
+        notes.append(StreamNote(key, (name or "").encode()))
+    if notes:
+        command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, tuple(notes))
+        committed(await context.commits.commit(command))
+
+
+def refuse_until_rejoined(context: ServiceContext, subject: str) -> None:
+    """Refuses a change that cannot be merged, while this store is expected to rejoin.
+
+    Raises:
+        InvalidRequest: The store runs without `[geo]`, and has had peers recently.
+    """
+    if context.settings.other_regions or context.settings.region_rank is not None:
+        return
+    with context.index.snapshot() as snapshot:
+        extra_ms = DEFAULT_REJOIN_MS - _REJOIN_MS if _note(snapshot, _REGION_KEY) else 0
+        is_restored = may_rejoin(snapshot, context.clock.wall_ms() - extra_ms)
+    if is_restored or unconfigured_peers(context, DEFAULT_REJOIN_MS):
+        raise InvalidRequest(
+            f"{subject} is not possible now, because this server has the data of a replicated "
+            "region and the other regions could not merge the change. Add the [geo] settings. If "
+            "this server will not rejoin, list only its own region in geo.regions."
+        )
+
+
+class DetachedCommits(Commits):
+    """Sets the `region` field of commands in a store without `[geo]`, if the store may rejoin.
+
+    Every command reads the index, because a backup is restored into a running server.
+    """
+
+    def __init__(self, commits: Commits, index: IndexReader, configured_region: str) -> None:
+        self._commits = commits
+        self._index = index
+        self._configured_region = configured_region
+
+    @override
+    async def commit(self, command: Record) -> Record:
+        if "region" in command.__struct_fields__:
+            with self._index.snapshot() as snapshot:
+                region = self._region_for(snapshot, command)
+            if region:
+                command = msgspec.structs.replace(command, region=region)
+        return await self._commits.commit(command)
+
+    def _region_for(self, snapshot: Snapshot, command: Record) -> str:
+        if stored := stored_region_name(snapshot):
+            return stored
+        # The lifecycle rules in a backup may be outdated, so rejoining must undo their deletions.
+        is_expiration = isinstance(command, DeleteObject) and command.expiration is not None
+        return self._configured_region if not is_expiration and is_restored_region(snapshot) else ""
+
+    @override
+    async def sync(self) -> None:
+        await self._commits.sync()
+
+    @override
+    async def ready(self) -> bool:
+        return await self._commits.ready()
+
+
+def _backed_up_region(backup: Snapshot) -> str | None:
+    """Returns the name of a backup's region, or None if the backed-up store never had peers.
+
+    Backups from earlier releases do not include the name. The result is then empty if the backup
+    has rows that only replication or an earlier restore can have written.
+    """
+    if name := stored_region_name(backup) or (_note(backup, _REGION_KEY) or b"").decode():
+        return name
+    if _note(backup, _STANDALONE_KEY) is not None:
+        return None
+    tables = Table.REGISTERS, Table.TOMBSTONES
+    return "" if any(backup.scan(table, b"", None, 1) for table in tables) else None
+
+
+def _note(snapshot: Snapshot, key: bytes) -> bytes | None:
+    return stream_note(snapshot, REJOIN_STREAM, key)

@@ -171,6 +171,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     if streams or context.index.read(records_changes):
         jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
+    jobs += [each.restrictions.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]
     return NodeJobs(jobs, monitors, streams, freshness)
 

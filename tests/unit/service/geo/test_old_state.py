@@ -240,3 +240,15 @@ async def test_a_change_to_an_old_live_version_arrives(versioning):
         await full_sync(us, eu)
 
         assert eu.newest("older").tags == {"a": "b"}
+
+
+async def test_a_bucket_that_was_created_again_gets_neither_old_versions_nor_the_old_policy():
+    async with empty_regions() as (deployment, eu, us):
+        snapshot = await delete_long_ago(deployment, with_bucket=True)
+        await eu.commit(commands.CreateBucket, "bucket", OWNER_ID)
+        await us.start_empty(snapshot)
+        await exchange(us, eu)
+
+        assert (await eu.verify()).result == "undecided"
+        assert not eu.newest("key")
+        assert POLICY not in {*eu.bucket.configurations, *us.bucket.configurations}

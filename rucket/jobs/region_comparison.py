@@ -22,14 +22,21 @@ import msgspec
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.comparison_messages import PassReport, PeerStatus, StatusQuery
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
+from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import physical_ms_of
+from rucket.model.holds import Hold, HoldReason
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
-from rucket.service.geo.comparison.passes import ComparisonPass, ReplicationBehindError
+from rucket.service.geo.comparison.passes import (
+    ComparisonPass,
+    ComparisonUnsupportedError,
+    ReplicationBehindError,
+)
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.state.cluster_version import cluster_version
 from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
@@ -77,6 +84,7 @@ class RegionComparison:
         self._pass: ComparisonPass | None = None
         self._peer: PeerStatus | None = None
         self._polled_at_s = -math.inf
+        self._hold: Hold | None = None
         self._blocked: tuple[bytes, float] | None = None
         self._is_requested = False
 
@@ -93,6 +101,7 @@ class RegionComparison:
             corruption_retry_s=_REPEAT_S_MIN,
             stand_by=self._stand_by,
             run_now=self._request,
+            holds=lambda: () if self._hold is None else (self._hold,),
         )
 
     async def step(self) -> StepResult:
@@ -109,12 +118,15 @@ class RegionComparison:
         try:
             result = await self._compare()
         except (ReplicationBehindError, RegionUnreachableError, RegionRejectedError) as error:
+            is_behind = isinstance(error, ReplicationBehindError)
+            reason = HoldReason.REGION_BEHIND if is_behind else HoldReason.REGION_UNAVAILABLE
+            self._hold = Hold(reason, f"the comparison cannot continue: {error}")
             await self._record_obstacle(error)
             return StepResult(_POLL_INTERVAL_S)
         except OperatingError as error:
             await self._record_obstacle(error)
             raise
-        self._blocked = None
+        self._blocked = self._hold = None
         await self._update(obstacle=None)
         return result
 
@@ -274,6 +286,15 @@ class RegionComparison:
         if now_s - self._blocked[1] < _OBSTACLE_GRACE_S:
             return
         stored, cause = local.pair.obstacle, (str(error), local.trigger.id)
-        if stored is None or (stored.reason, stored.trigger_id) != cause:
+        is_unsupported = (
+            isinstance(error, ComparisonUnsupportedError)
+            and self._context.index.read(cluster_version) >= HOLDS_VERSION
+        )
+        if (
+            stored is None
+            or (stored.reason, stored.trigger_id) != cause
+            or stored.is_unsupported != is_unsupported
+        ):
             is_failure = isinstance(error, OperatingError)
-            await self._update(obstacle=notes.Obstacle(*cause, is_failure, local.applied_hlc))
+            obstacle = notes.Obstacle(*cause, is_failure, local.applied_hlc, is_unsupported)
+            await self._update(obstacle=obstacle)

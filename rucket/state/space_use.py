@@ -42,9 +42,10 @@ def consumes_space(command: Record) -> bool:
             return bool(command.changes.tags)
         case ChangeImportedVersion(changes=changes):
             return changes is not None and bool(changes.tags)
-        case MergeVersion(metadata=metadata, content=content):
-            # Without content, the command only merges the ACL, tags and locks of a stored version.
-            return metadata.is_delete_marker or content.inline is not None or bool(content.extents)
+        case MergeVersion(content=content):
+            # Without content, the command merges a delete marker, which can free space, or the ACL,
+            # tags and locks of a stored version.
+            return content.inline is not None or bool(content.extents)
         case PutUser():
             return command.must_be_new
         case PutEntities(writes=writes):

@@ -12,7 +12,6 @@ from rucket.model.comparison_messages import KeyRange, Section
 from rucket.model.errors import InvalidRequest
 from rucket.model.records import AccessKey, Content, Extent, User
 from rucket.ports.index import Table
-from rucket.service.geo.catch_up import CatchUp, IncompleteStateError
 from rucket.service.geo.comparison import notes, ranges
 from rucket.service.geo.comparison.reports import (
     ResolveRequest,
@@ -90,8 +89,7 @@ async def test_changes_that_reached_one_survivor_reach_the_other(event):
 
         if event == "removed":
             deployment.remove(ap)
-            with pytest.raises(IncompleteStateError, match="changes from a lost region"):
-                await CatchUp(us.context, [eu], us.context.tasks).confirm()
+            assert notes.awaited_regions(us.index, ["eu"]) == ["eu"]
             assert view_comparison(us.context).result == "running"
         elif event == "interval":
             deployment.clock.now_ms += INTERVAL_S * 1000
@@ -281,6 +279,8 @@ async def test_an_earlier_success_does_not_hide_a_peer_that_cannot_compare(cause
         view = await eu.verify()
         assert view.result == view_comparison(eu.context).result == "unknown"
         assert cause in view.regions[0].reason
+        obstacle = notes.pair_state(eu.index, "us").obstacle
+        assert obstacle.is_unsupported == us.is_old_release
 
         us.is_down = us.is_old_release = False
         await us.commit(pause_job, "region-comparison", is_paused=False)

@@ -84,11 +84,11 @@ def test_a_full_disk_accepts_restrictions_but_no_new_identities_or_statistics():
     assert consumes_space(_writing(KEY_USE))
 
 
-def test_a_full_disk_accepts_merged_attributes_but_no_merged_version():
+def test_a_full_disk_accepts_merged_attributes_and_markers_but_no_merged_version():
     changed = msgspec.structs.replace
     merge = next(each for each in COMMANDS if isinstance(each, commands.MergeVersion))
     version, marker = (changed(merge.metadata, is_delete_marker=each) for each in (False, True))
 
     assert not consumes_space(changed(merge, metadata=version, content=Content()))
     assert consumes_space(changed(merge, metadata=version, content=Content(inline=b"")))
-    assert consumes_space(changed(merge, metadata=marker, content=Content()))
+    assert not consumes_space(changed(merge, metadata=marker, content=Content()))

@@ -60,12 +60,14 @@ class Obstacle(Record, frozen=True):
     Attributes:
         is_failure: False if the comparison is only waiting for replication to catch up.
         trigger_id, hlc: the local trigger and timestamp when the obstacle was recorded.
+        is_unsupported: whether the peer's release cannot compare regions.
     """
 
     reason: str
     trigger_id: bytes
     is_failure: bool
     hlc: Hlc
+    is_unsupported: bool = False
 
 
 class PairState(Record, frozen=True):
@@ -164,19 +166,13 @@ def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[st
     return awaited
 
 
-def unsupported_reason(region: str) -> str:
-    """Returns the reason of the obstacle that an older release causes."""
-    return f"region {region} runs a release that cannot compare regions. Upgrade that region"
-
-
 def may_be_backfilling(snapshot: Snapshot, other_regions: Sequence[str]) -> bool:
     """Returns whether a peer has yet to finish a pass, which it starts only after its full sync.
 
     A peer with an older release is omitted, because it never starts a pass.
     """
     return any(
-        state.inbound is None
-        and (state.obstacle is None or state.obstacle.reason != unsupported_reason(name))
+        state.inbound is None and (state.obstacle is None or not state.obstacle.is_unsupported)
         for name in other_regions
         for state in [pair_state(snapshot, name)]
     )
@@ -209,11 +205,14 @@ def awaits_comparison(snapshot: Snapshot, other_regions: Sequence[str], version_
 
 
 def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
-    """Returns the local timestamp that a clean comparison with every peer covers, or 0."""
+    """Returns the local timestamp that a comparison with every peer covers, or 0.
+
+    An undecided version does not matter here, because it is already behind the purge horizon.
+    """
     states = [pair_state(snapshot, name) for name in other_regions]
     for state in states:
-        is_clean = all(report.is_clean for report in state.reports)
-        if not is_clean or is_outdated(snapshot, state, state.compared_hlc, other_regions):
+        has_failed = any(report.unrepaired_count for report in state.reports)
+        if has_failed or is_outdated(snapshot, state, state.compared_hlc, other_regions):
             return 0
     return min((state.compared_hlc for state in states), default=0)
 

@@ -34,7 +34,7 @@ from rucket.model.errors import (
 from rucket.model.imported_ids import written_hlc
 from rucket.model.region_messages import Result, SentBucket, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
-from rucket.service.geo.comparison.notes import purge_horizon, unsupported_reason
+from rucket.service.geo.comparison.notes import purge_horizon
 from rucket.service.geo.comparison.resolutions import (
     delete_if_empty,
     delete_version,
@@ -77,6 +77,10 @@ _UNREADABLE: Final = "the version is unreadable. Run `rucket verify` in the regi
 _logger = logging.getLogger(__name__)
 
 
+class ComparisonUnsupportedError(RegionRejectedError):
+    """The peer runs a release that cannot compare regions."""
+
+
 class ReplicationBehindError(Exception):
     """The comparison must wait for replication or for a clock. The message gives the reason."""
 
@@ -115,7 +119,10 @@ class ComparisonPorts(msgspec.Struct, frozen=True):
         request = CompareRequest(self.context.settings.region, query)
         reply = await self.tasks.run_blocking(self.peer.compare, request)
         if reply is None or not isinstance(reply.body, kind):
-            raise RegionRejectedError(unsupported_reason(self.peer.name))
+            raise ComparisonUnsupportedError(
+                f"region {self.peer.name} runs a release that cannot compare regions. Upgrade that "
+                "region"
+            )
         if reply.region != self.peer.name:
             raise RegionRejectedError(
                 f"the address configured for region {self.peer.name} points to a server in region "

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rucket.model import comparison_messages as comparison
+from rucket.model.grant_order import DeliveryProgress, GrantOrder
 from rucket.model.records import BucketState, Tombstone, VersionName
 from rucket.model.region_messages import (
     Batch,
@@ -56,6 +57,9 @@ _REPORT = comparison.PassReport(HLC, HLC, ID, (ID, ID), gaps=(_GAP,))
 MESSAGES: dict[str, Record] = {
     "greeting": RegionHandshake(1, "eu", "eu", 1_790_000_000_000),
     "batch": BATCH,
+    "restrictions": Batch(
+        "eu", (), (), order=GrantOrder(1, DeliveryProgress(HLC, {"b": HLC}, {HLC: 1}), (HLC,))
+    ),
     "answer": BatchResponse((Result.TAKEN, Result.WANTED), 7),
     "upload-request": UploadRequest("name", METADATA),
     "upload-state": UploadState(ID, (1, 2, 60_000)),

@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.service.geo.pending import is_pending
+from rucket.service.geo.move_links import may_complete_move
+from rucket.service.geo.pending import is_pending, pending_versions
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.changes import (
     BucketChange,
@@ -174,6 +175,8 @@ class RegionWitness(EventWitness):
     def _has_arrived(self, change: Change, hlc: int, other: str) -> bool:
         """Whether another region has a change, stamped `hlc`, or what came of it since."""
         here, there = self._rows, self.peers[other]._rows
+        if self._awaits_replacement(change):
+            return True
         match change:
             case VersionChange():
                 versions = find_changed_versions(here, change)
@@ -193,6 +196,12 @@ class RegionWitness(EventWitness):
                 )
             case _:
                 return True
+
+    def _awaits_replacement(self, change: Change) -> bool:
+        """Whether a change is a move's deletion that may be withheld until a comparison."""
+        return may_complete_move(change) and any(
+            pending_versions(self._rows, STREAM_PREFIX + other, 1) for other in self.peers
+        )
 
     def _clashes(self, bucket_name: str, other: str) -> bool:
         """Whether a bucket has another owner there: one gets another name, and is told anew."""

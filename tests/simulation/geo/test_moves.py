@@ -1,0 +1,208 @@
+"""A region that had an object has it under some name at every moment of a move."""
+
+import itertools
+
+import pytest
+
+from rucket.service.encryption.object_encryption import ObjectEncryption
+from rucket.service.geo import renames, sending
+from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.state.commands import EndStream
+from rucket.state.rows import find_bucket, find_object
+from tests.simulation.geo.coordinated import NAMES, run_coordinated, status_of
+from tests.simulation.geo.run import small_limits
+from tests.simulation.geo.ways import Way
+from tests.unit.service.encryption.keys import ring
+
+BODY = "x" * 20_000
+_SSE = (
+    "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>"
+    "AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>"
+    "</ServerSideEncryptionConfiguration>"
+)
+
+
+@pytest.fixture(autouse=True)
+def _large_objects():
+    with small_limits(0):
+        yield
+
+
+@pytest.fixture
+def pieces(monkeypatch):
+    """The receiver of each piece of data that is transferred."""
+    receivers, send_piece = [], Way.send_piece
+
+    async def record(way, *arguments):
+        receivers.append(way.name)
+        await send_piece(way, *arguments)
+
+    monkeypatch.setattr(Way, "send_piece", record)
+    return receivers
+
+
+async def _set_versioning(regions, bucket, status):
+    document = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
+    await regions.do("eu", f"PUT /{bucket}?versioning=", document)
+
+
+async def _prepare(regions, *, versioning="", consistency="Regional"):
+    for bucket in ("one", "two", "three"):
+        await regions.create_bucket(bucket, consistency if bucket == "one" else "Regional")
+        if versioning:
+            await _set_versioning(regions, bucket, versioning)
+    await regions.do("eu", "PUT /one/key", BODY)
+    await regions.converge()
+    regions.streams.piece_delay_s = regions.links.piece_delay_s = 0.5
+
+
+async def _move(regions, *paths):
+    for source, target in itertools.pairwise(paths):
+        headers = {"x-amz-copy-source": f"/{source}"}
+        await regions.do("eu", f"POST /{target}?x-rucket-move=", headers=headers)
+
+
+def _names(regions, region, paths):
+    with regions._gateways[region].index.snapshot() as snapshot:
+        found = ((path, find_bucket(snapshot, path.split("/")[0])) for path in paths)
+        return [
+            path
+            for path, bucket in found
+            if bucket and find_object(snapshot, bucket.bucket_id, path.split("/")[1])
+        ]
+
+
+async def _watch(regions, *paths):
+    """Resumes replication, and checks the other regions until they have only the last name."""
+    regions.streams.cut.clear()
+    for _ in range(6000):
+        found = [
+            await regions._gateways[name].tasks.run_blocking(_names, regions, name, paths)
+            for name in ("ap", "us")
+        ]
+        assert all(found), "a region has the object under no name"
+        if found == [[paths[-1]]] * 2:
+            break
+        await regions.tasks.sleep(0.02)
+    assert found == [[paths[-1]]] * 2
+    assert (await regions.do("us", f"GET /{paths[-1]}")).body.decode() == BODY
+
+
+async def _lose_log_positions(regions):
+    """Makes the next streams start with a full sync."""
+    for number, name in enumerate(("ap", "us")):
+        command = EndStream(bytes([number + 1]) * 16, STREAM_PREFIX + name)
+        await regions._gateways["eu"].commits.commit(command)
+
+
+@pytest.mark.parametrize("versioning", ["", "Enabled", "Suspended"])
+@pytest.mark.parametrize(
+    "paths",
+    [
+        ("one/key", "two/key"),
+        ("one/key", "two/key", "three/key"),
+        ("one/key", "one/renamed", "two/key", "two/renamed"),
+    ],
+    ids=len,
+)
+def test_a_move_reuses_the_data_of_other_regions(pieces, versioning, paths):
+    async def story(regions):
+        await _prepare(regions, versioning=versioning)
+        regions.stall_replication()
+        pieces.clear()
+        await _move(regions, *paths)
+        await _watch(regions, *paths)
+        await regions.converge()
+        assert pieces == []
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("versioning", ["", "Enabled"])
+def test_a_full_sync_keeps_the_order(versioning):
+    async def story(regions):
+        await _prepare(regions, versioning=versioning)
+        regions.stall_replication()
+        await _move(regions, "one/key", "two/key", "two/renamed")
+        await _lose_log_positions(regions)
+        await _watch(regions, "one/key", "two/key", "two/renamed")
+
+    run_coordinated(story)
+
+
+def test_a_move_into_a_new_bucket_precedes_the_deletion_of_the_old_bucket():
+    async def story(regions):
+        await _prepare(regions)
+        regions.stall_replication()
+        await regions.do("eu", "PUT /new")
+        await _move(regions, "one/key", "new/key")
+        await regions.do("eu", "DELETE /one")
+        await _watch(regions, "one/key", "new/key")
+        await regions.converge()
+        assert status_of(await regions.send("us", "HEAD /one")) == 404
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("consistency", ["Regional", "Global"])
+def test_a_move_that_encrypts_transfers_the_data_first(monkeypatch, pieces, consistency):
+    monkeypatch.setattr(sending, "PIECE_SIZE_BYTES", 1 << 20)  # Pieces must hold whole chunks.
+
+    async def story(regions):
+        await _prepare(regions, consistency=consistency)
+        await regions.do("eu", "PUT /two?encryption=", _SSE)
+        regions.stall_replication()
+        pieces.clear()
+        await _move(regions, "one/key", "two/key")
+        await _watch(regions, "one/key", "two/key")
+        assert set(pieces) == {"ap", "us"}
+
+    run_coordinated(story, encryption={name: ObjectEncryption(ring(1)) for name in NAMES})
+
+
+def test_an_earlier_release_receives_the_data_first(monkeypatch):
+    monkeypatch.setattr(renames, "find_former_version", lambda *_: None)
+
+    async def story(regions):
+        await _prepare(regions)
+        regions.outdated = {"us"}
+        regions.stall_replication()
+        await _move(regions, "one/key", "two/key")
+        await _watch(regions, "one/key", "two/key")
+
+    run_coordinated(story)
+
+
+def test_the_source_stays_while_its_replacement_is_unreadable(monkeypatch):
+    def fail(*_):
+        raise FileNotFoundError
+
+    async def story(regions):
+        await _prepare(regions)
+        monkeypatch.setattr(renames, "find_former_version", lambda *_: None)
+        monkeypatch.setattr(OutgoingChanges, "read_range", fail)
+        await _move(regions, "one/key", "two/key")
+        await regions.do("eu", "PUT /one/later")
+        for _ in range(100):
+            await regions.tasks.sleep(0.1)
+        await regions.do("us", "HEAD /one/later")
+        assert (await regions.do("us", "GET /one/key")).body.decode() == BODY
+
+    run_coordinated(story)
+
+
+def test_the_move_of_an_unreplicated_object_does_not_delay_later_changes():
+    async def story(regions):
+        await _prepare(regions)
+        regions.stall_replication()
+        regions.streams.piece_delay_s = 8
+        await regions.do("eu", "PUT /one/new", BODY)
+        await _move(regions, "one/new", "two/new")
+        await regions.do("eu", "PUT /three/later")
+        regions.streams.cut.clear()
+        await regions.tasks.sleep(6)
+        await regions.do("us", "HEAD /three/later")
+        assert status_of(await regions.send("us", "HEAD /two/new")) == 404
+
+    run_coordinated(story)

@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK
+from rucket.model.dates import parse_iso8601
 from rucket.model.hlc import LOGICAL_MASK, physical_ms_of
 from rucket.model.replication import REPLICATION
 from rucket.model.storage_classes import ARCHIVE_CLASSES
@@ -132,10 +133,13 @@ class ExpiredHistory:
         self._now_ms, self._day_ms = context.clock.wall_ms(), context.settings.lifecycle_day_ms
         documents, prefix = selection.bucket.configurations, selection.prefix
         self._may_retain = OBJECT_LOCK in documents or REPLICATION in documents
+        self._hlc = hlc
+        enabled = rules_of(documents[LIFECYCLE]).enabled if LIFECYCLE in documents else []
+        self._marker_rules = [rule for rule in enabled if rule.expiration is not None]
         self.rules = [
             rule
-            for rule in (rules_of(documents[LIFECYCLE]).enabled if LIFECYCLE in documents else ())
-            if self._is_due(rule, hlc)
+            for rule in enabled
+            if self._is_due(rule, hlc, self._now_ms)
             and (matches_prefix(rule, prefix) or prefix_of_rule(rule).startswith(prefix))
         ]
 
@@ -146,19 +150,47 @@ class ExpiredHistory:
         expired. Filters, locks and pending replication can change that order. A rule that keeps
         the newest versions has removed nothing from a key that has fewer later versions.
         """
-        return history.next_hlc is not None and any(
+        if history.next_hlc is None:
+            return False
+        if history.earlier is None and self._may_have_vanished(history.key, history.next_hlc):
+            return True
+        return any(
             matches_prefix(rule, history.key)
-            and self._is_due(rule, history.next_hlc)
+            and self._is_due(rule, history.next_hlc, self._now_ms)
             and history.later_count >= kept_version_count(rule)
             and (history.earlier is None or self._may_retain or not filters_by_key_only(rule))
             for rule in self.rules
         )
 
-    def _is_due(self, rule: LifecycleRule, noncurrent_hlc: int) -> bool:
+    def _may_have_vanished(self, key: str, next_hlc: int) -> bool:
+        """Returns whether a key's whole history may have expired before its oldest remaining entry.
+
+        That requires one rule that expires the last version, and one that removes the marker.
+        """
+        next_ms = physical_ms_of(next_hlc)
+        return any(
+            matches_prefix(rule, key)
+            and not kept_version_count(rule)
+            and self._is_due(rule, self._hlc, next_ms)
+            for rule in self.rules
+        ) and any(
+            matches_prefix(rule, key) and self._removes_marker(rule, next_ms)
+            for rule in self._marker_rules
+        )
+
+    def _removes_marker(self, rule: LifecycleRule, now_ms: int) -> bool:
+        """Returns whether a lone delete marker that was added after the restore's time is due."""
+        expiration = rule.expiration
+        assert expiration is not None, "the rule can remove markers"
+        if expiration.days is not None:
+            return due_ms(physical_ms_of(self._hlc), expiration.days, self._day_ms) <= now_ms
+        if expiration.date is not None:
+            return (parse_iso8601(expiration.date) or 0) <= now_ms
+        return bool(expiration.expired_object_delete_marker)
+
+    def _is_due(self, rule: LifecycleRule, noncurrent_hlc: int, now_ms: int) -> bool:
         expiration = rule.noncurrent_version_expiration
         if expiration is None:
             return False
         days = expiration.noncurrent_days
-        return (
-            not days or due_ms(physical_ms_of(noncurrent_hlc), days, self._day_ms) <= self._now_ms
-        )
+        return not days or due_ms(physical_ms_of(noncurrent_hlc), days, self._day_ms) <= now_ms

@@ -19,7 +19,7 @@ from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.guarded_deletion import delete_unchanged
 from rucket.service.s3.key_history import read_histories, written_hlc
 from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
-from rucket.state.object_versions import VERSIONING_ENABLED, find_version, name_of
+from rucket.state.object_versions import VERSIONING_ENABLED, arrival_hlc, find_version, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -76,7 +76,7 @@ class PrefixRestore:
     expired: ExpiredHistory | None
 
     async def step(self, cursor: Cursor) -> tuple[list[KeyResult], Cursor | None]:
-        """Restores the next keys, unless they were written after `cursor.as_of`.
+        """Restores the next keys, unless they changed after `cursor.as_of`.
 
         A step can safely be repeated.
         """
@@ -106,7 +106,7 @@ class PrefixRestore:
             return Effect.UNCHANGED
         if history.wanted is None and self.keeps_new:
             return Effect.KEPT
-        if written_hlc(history.newest) > as_of:
+        if max(written_hlc(history.newest), arrival_hlc(history.newest)) > as_of:
             return Effect.CONFLICT
         if history.wanted is None:
             return Effect.DELETED

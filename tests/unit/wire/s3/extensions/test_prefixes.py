@@ -5,9 +5,16 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rucket.model.records import Content, ObjectMetadata
+from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3 import emptying, prefix_usage
+from rucket.service.s3.buckets import existing_bucket
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.state.commands import MergeVersion
+from tests.simulation.geo.coordinated import completion
+from tests.support.object_import import version
 from tests.unit.service.sessions.store import policy
+from tests.unit.wire.s3.extensions.imports.destination import Destination
 from tests.unit.wire.s3.extensions.requests import (
     AWKWARD_KEYS,
     call,
@@ -130,6 +137,59 @@ def test_objects_written_after_the_count_are_kept(store: Store, *, is_versioned:
 
     assert totals["kept_count"] == 2
     assert _left(store) == (["b/1", "z"], [])
+
+
+def _move_into_folder(store: Store) -> None:
+    send(store, "POST", "/data/a/late?x-rucket-move", headers={"x-amz-copy-source": "/data/b/1"})
+
+
+def _rename_into_folder(store: Store) -> None:
+    send(store, "PUT", "/data/a/late?renameObject", headers={"x-amz-rename-source": "/data/b/1"})
+
+
+def _replicate_into_folder(store: Store) -> None:
+    gateway = store.gateway
+    bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, "data"))
+    old = ObjectMetadata(bytes(16), 1, 0, "etag", bucket.owner_id, home_region="other")
+    location = bucket.bucket_id, "data", "a/late"
+    command = MergeVersion(new_commit_id(gateway), *location, old, Content(inline=b""))
+    committed(store.runner.run(gateway.commits.commit(command)))
+
+
+@pytest.mark.parametrize("arrive", [_move_into_folder, _rename_into_folder, _replicate_into_folder])
+@pytest.mark.parametrize("prefix", ["a/", ""])
+def test_old_objects_that_arrive_after_the_count_are_kept(
+    store: Store, arrive: Any, prefix: str
+) -> None:
+    token = call(store.root, *_USAGE, prefix=prefix)["empty_token"]
+    arrive(store)
+
+    assert _run(store.root, _EMPTY, prefix=prefix, token=token)["kept_count"] == 1
+    assert [key for key in _left(store)[0] if key.startswith("a/")] == ["a/late"]
+    assert _run(store.root, _EMPTY, prefix="a/")["deleted_count"] == 1
+
+
+def test_objects_that_are_imported_after_the_count_are_kept(store: Store) -> None:
+    _run(store.root, _EMPTY)
+    set_versioning(store)
+    token = call(store.root, *_USAGE)["empty_token"]
+    bucket, run = Destination(store.gateway), store.runner.run
+    run(bucket.control("begin"))
+    run(bucket.apply(version("imported", "id", b"data")))
+    run(bucket.control("finish"))
+
+    assert _run(store.root, _EMPTY, token=token, all_versions="true")["kept_count"] == 1
+
+
+def test_an_upload_that_is_completed_after_the_count_is_kept(store: Store) -> None:
+    upload_id = send(store, "POST", "/data/late?uploads").xml.findtext("UploadId")
+    target = f"/data/late?uploadId={upload_id}"
+    etag = send(store, "PUT", f"{target}&partNumber=1", b"data").headers["etag"]
+    token = call(store.root, *_USAGE)["empty_token"]
+    send(store, "POST", target, completion(etag).encode())
+
+    _run(store.root, _EMPTY, token=token)
+    assert _left(store) == (["late"], [])
 
 
 def test_an_object_rewritten_with_the_same_data_during_a_step_is_kept(store: Store) -> None:

@@ -171,6 +171,30 @@ def test_an_object_whose_history_may_have_expired_is_not_deleted(store):
     assert _restore(store.root, time, include_uncertain="true")[0]["deleted"] == 1
 
 
+@pytest.mark.parametrize(
+    "expiration", ["<ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker>", "<Days>2</Days>"]
+)
+def test_an_object_that_was_uploaded_again_after_its_history_expired_is_not_deleted(
+    store, expiration
+):
+    limit = "<NoncurrentDays>1</NoncurrentDays>"
+    actions = f"<NoncurrentVersionExpiration>{limit}</NoncurrentVersionExpiration>"
+    set_lifecycle_rule(store, "a/", f"<Expiration>{expiration}</Expiration>{actions}")
+    time = _now(store)
+    send(store, "DELETE", "/data/a/1")
+    for _ in range(2):
+        store.advance(3 * DAY_MS)
+        apply_lifecycle(store)
+    assert [key for key, _ in _version_ids(store)] == ["b/1"]
+    recent = _now(store)
+    for key in ("a/1", "b/new"):
+        put(store, key, b"new")
+
+    assert _restore(store.root, time)[1]["failures"] == {"a/1": "UncertainHistory"}
+    assert contents(store) == {"a/1": b"new", "b/1": b"x"}
+    assert _restore(store.root, recent, prefix="a/")[0] == {"deleted": 1}
+
+
 def test_imported_versions_are_restored_by_their_original_dates(store):
     bucket, run = Destination(store.gateway), store.runner.run
     run(bucket.control("begin"))

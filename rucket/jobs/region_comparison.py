@@ -23,7 +23,7 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.comparison_messages import PassReport, PeerStatus, StatusQuery
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import HOLDS_VERSION
-from rucket.model.hlc import physical_ms_of
+from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.holds import Hold, HoldReason
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
@@ -35,7 +35,9 @@ from rucket.service.geo.comparison.passes import (
 )
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
+from rucket.service.geo.rejoining import may_have_unrecorded_changes
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.unrecorded_changes import record_deleted_keys
 from rucket.state.cluster_version import cluster_version
 from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import applied_position
@@ -77,6 +79,7 @@ class RegionComparison:
         self._ports = ports
         self._context = ports.context
         self._clock = ports.context.clock
+        self._created_hlc = self._clock.wall_ms() << LOGICAL_BITS
         self._name = ports.peer.name
         self._observer = observer
         self._interval_s = interval_s
@@ -198,7 +201,9 @@ class RegionComparison:
             is_valid = report is not None and report.receiver_incarnation == pair.incarnation
             inbound = report if is_valid else pair.inbound
             await self._update(peer_incarnation=incarnation, inbound=inbound)
-            if inbound is not None and inbound.is_clean and status.horizon is not None:
+            # A disk snapshot keeps the incarnation, so an earlier pass may predate a rollback.
+            is_recent = inbound is not None and inbound.receiver_hlc >= self._created_hlc
+            if inbound is not None and inbound.is_clean and is_recent and status.horizon:
                 await notes.extend_horizon(self._context, status.horizon)
         self._peer, self._polled_at_s = status, self._clock.monotonic_s()
         return status
@@ -229,6 +234,8 @@ class RegionComparison:
             peer = await self._poll_peer()
             if not self._is_due(self._read(), peer):
                 return StepResult(_POLL_INTERVAL_S)
+            if self._context.index.read(may_have_unrecorded_changes):
+                await record_deleted_keys(self._context)
             self._pass = self._begin(self._read(), peer)
         current = self._pass
         if self._read().is_filling:

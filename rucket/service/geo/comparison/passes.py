@@ -41,8 +41,10 @@ from rucket.service.geo.comparison.resolutions import (
     gap_of,
     resolution_for,
 )
+from rucket.service.geo.rejoining import may_have_unrecorded_changes
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.service.geo.unrecorded_changes import record_attributes
 from rucket.state.causality import deletion_hlc, newest_timestamp
 from rucket.state.changes import (
     AccessKeyChange,
@@ -308,6 +310,10 @@ class ComparisonPass:
             partial(find_changed_versions, change=change)
         ):
             return  # The version was replaced or deleted during the pass.
+        if isinstance(change, VersionChange) and await self._ports.read(
+            may_have_unrecorded_changes
+        ):
+            await record_attributes(self._ports.context, change)  # The next pass repairs it.
         reason = f"cannot repair {_subject_of(change)} in region {self._ports.peer.name}: {cause}"
         if self.report.unrepaired_count < GAPS_LISTED_MAX:
             _logger.warning("%s", reason)

@@ -8,7 +8,7 @@ import pytest
 from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
 from rucket.model.configurations import POLICY
 from rucket.model.imported_ids import IMPORTED, imported_id
-from rucket.model.records import VersionHistory
+from rucket.model.records import AccessKey, User, VersionHistory
 from rucket.model.region_messages import Batch, Result, SentVersion
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import (
@@ -18,11 +18,14 @@ from rucket.service.geo.comparison.reports import (
 )
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.expirations import EXPIRED
 from rucket.state.object_versions import name_of
+from rucket.state.rows import find_access_key
 from rucket.state.rules.bucket_merging import bucket_state
+from tests.unit.fakes import FakeCommits
 from tests.unit.jobs.compared_regions import Region, empty_regions
 from tests.unit.state.applied_log import OWNER_ID, metadata
 
@@ -252,3 +255,44 @@ async def test_a_bucket_that_was_created_again_gets_neither_old_versions_nor_the
         assert (await eu.verify()).result == "undecided"
         assert not eu.newest("key")
         assert POLICY not in {*eu.bucket.configurations, *us.bucket.configurations}
+
+
+async def test_a_snapshot_receives_the_versions_that_it_missed_before_the_horizon():
+    async with empty_regions() as (deployment, eu, us):
+        await deployment.run(2)
+        await eu.commit(commands.CreateBucket, "bucket", OWNER_ID)
+        assert (await eu.verify()).result == "equal"
+        snapshot = copy.deepcopy(us.index)
+        await eu.put("missed")
+        await delete_long_ago(deployment)
+        await us.start_empty(snapshot)
+        await us.jobs["eu"].step()  # The last pass of eu describes data that us has lost.
+        await full_sync(eu, us)
+
+        assert us.newest("missed")
+
+
+async def test_a_comparison_repairs_what_an_earlier_release_changed_before_a_rejoin():
+    async with empty_regions() as (deployment, eu, us):
+        context = eu.context
+        await eu.commit(commands.CreateBucket, "bucket", OWNER_ID)
+        await eu.put("key")
+        await eu.commit(commands.PutUser, User("app", "c" * 64, "app"), must_be_new=True)
+        sealed = sealer_of(context.settings.sealing_key).seal("s", "KEY", "app", context.random)
+        await eu.commit(commands.PutAccessKey, AccessKey("KEY", "app", sealed))
+        assert (await eu.verify()).result == "equal"
+        unrecorded = FakeCommits(us.index, deployment.clock)
+        changes = commands.ObjectChanges(tags={"a": "b"})
+        for command in (
+            commands.NoteStream(
+                b"1" * 16, "rejoin", None, (commands.StreamNote(b"deadline", b"1"),)
+            ),
+            commands.DeleteAccessKey(b"2" * 16, "app", "KEY"),
+            commands.ChangeObject(b"3" * 16, us.bucket.bucket_id, "key", None, changes),
+        ):
+            await unrecorded.commit(command)
+        await eu.verify()
+
+        assert (await eu.verify()).result == "equal"
+        assert eu.newest("key").tags == {"a": "b"}
+        assert not find_access_key(eu.index, "KEY")

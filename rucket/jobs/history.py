@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, every
-from rucket.model.errors import CorruptionError
+from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.holds import Hold, HoldReason, Holds
 from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
@@ -160,7 +160,7 @@ def _read_row(read: Callable[[bytes], int | None], value: bytes, holds: Holds) -
     """Returns None for a damaged row, which must not end the pass."""
     try:
         return read(value)
-    except CorruptionError as error:
+    except (CorruptionError, UnknownFormatError) as error:
         holds.add(Hold(HoldReason.INDEX_DAMAGED, f"a row cannot be read: {error}"))
         return None
 

@@ -113,10 +113,6 @@ class Holds:
         elif first.key or (first.bucket, first.key) != (hold.bucket, hold.key):
             self._holds[place] = msgspec.structs.replace(first, count=first.count + hold.count)
 
-    def clear(self) -> None:
-        """Removes all holds."""
-        self._holds.clear()
-
     def __iter__(self) -> Iterator[Hold]:
         """Iterates over the entries in the order in which they were first added."""
         return iter(self._holds.values())

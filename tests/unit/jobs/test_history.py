@@ -9,11 +9,13 @@ import pytest
 
 from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
 from rucket.model.comparison_messages import PassReport
+from rucket.model.holds import Holds
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
+from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
 from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.tombstones import find_tombstone, put_tombstone
+from rucket.state.tombstones import find_tombstone, history_key, put_tombstone
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
 from tests.unit.state.applied_log import an_id
 
@@ -69,3 +71,35 @@ async def test_a_region_without_peers_keeps_tombstones_as_long_as_conflicts(conf
     node.tasks.close()
 
     assert (find_tombstone(node.index, "bucket", "key") is not None) is is_kept
+
+
+@pytest.mark.parametrize(
+    ("findings", "reasons"),
+    [({"undecided_count": 1}, []), ({"unrepaired_count": 1}, ["regions-uncompared"])],
+)
+async def test_only_an_unrepaired_difference_holds_old_tombstones(findings, reasons):
+    node, holds = Node(), Holds()
+    gateway = node.with_settings(replace(SETTINGS, region="us", other_regions=("eu",)))
+    tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
+    put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
+    report = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""), **findings)
+    await commit_notes(gateway, pair_note("eu", PairState(outbound=report, inbound=report)))
+    note = StreamNote(SENT_KEY, msgspec.msgpack.encode({"us": NOW_HLC}))
+    position = StreamPosition(1, NOW_HLC)
+    await gateway.commits.commit(NoteStream(an_id(1), STREAM_PREFIX + "eu", position, (note,)))
+    await expire_history(gateway, 0, holds)
+    node.tasks.close()
+
+    assert [each.reason for each in holds] == reasons
+    assert (find_tombstone(node.index, "bucket", "key") is not None) == bool(reasons)
+
+
+async def test_a_damaged_row_does_not_keep_other_tombstones():
+    node, holds = Node(), Holds()
+    node.index.put(Table.TOMBSTONES, history_key("bucket", "damaged"), b"\xc1")
+    tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
+    put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
+    assert await expire_history(node.gateway, 0, holds) == 1
+    node.tasks.close()
+
+    assert [each.reason for each in holds] == ["index-damaged"]

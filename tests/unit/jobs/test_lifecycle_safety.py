@@ -5,23 +5,41 @@ from dataclasses import replace
 
 import pytest
 
+from rucket.jobs import lifecycle as lifecycle_job
+from rucket.jobs import lifecycle_actions
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.model import configurations as c
 from rucket.model import replication
 from rucket.model.comparison_messages import Gap, PassReport
-from rucket.model.errors import CommitUnknownError, MajorityLostError, RegionUnreachableError
-from rucket.model.records import MultipartUpload, StreamPosition
-from rucket.model.region_messages import PROTOCOL_VERSION, Batch, BatchResponse, RegionHandshake
+from rucket.model.errors import (
+    CommitUnknownError,
+    CorruptionError,
+    MajorityLostError,
+    RegionUnreachableError,
+    StorageFullError,
+)
+from rucket.model.feature_versions import HOLDS_VERSION
+from rucket.model.key_messages import KeyReply, KeyRequest
+from rucket.model.records import Content, MultipartUpload, StreamPosition
+from rucket.model.region_messages import (
+    PROTOCOL_VERSION,
+    Batch,
+    BatchResponse,
+    RegionHandshake,
+    decode_message,
+    encode_message,
+)
 from rucket.model.version_ids import version_id_of
+from rucket.ports.cluster import ClusterView
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import stream_name
-from rucket.service.geo import catch_up
+from rucket.service.geo import catch_up, key_histories
 from rucket.service.geo.catch_up import IncompleteStateError
-from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
+from rucket.service.geo.comparison.notes import PairState, commit_notes, loss_note, pair_note
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.delivery.events import event_of
-from rucket.state.rows import applied_position
+from rucket.state.rows import applied_position, find_bucket, find_object
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import METADATA, Interrupted, SiteBucket
 
@@ -54,6 +72,8 @@ class Link:
         self.home, self.other = home.site, other.site
         self.fault = ""
         self.sent_hlc = 0
+        self.cluster_version = 0
+        self.is_stalled = False
 
     async def flush(self):
         await self.other.send(self.home)
@@ -69,11 +89,17 @@ class Link:
             clock.now_ms += 400_000
         sent = {region: self.sent_hlc + (self.fault == "lost data")}
         told = {} if self.fault == "full sync" else sent
-        return RegionHandshake(PROTOCOL_VERSION, self.name, self.name, clock.now_ms, told=told)
+        identity = PROTOCOL_VERSION, self.name, self.name, clock.now_ms
+        return RegionHandshake(*identity, told=told, cluster_version=self.cluster_version)
+
+    async def read_keys(self, request):
+        request = decode_message(encode_message(request), KeyRequest)
+        reply = key_histories.read_histories(self.other.index, self.name, request)
+        return decode_message(encode_message(reply), KeyReply)
 
     async def send_changes(self, batch):
         response = await IncomingChanges(self.other.gateway).apply(batch)
-        if self.fault != "backlog":
+        if self.fault != "backlog" and not self.is_stalled:
             await self.flush()
         return BatchResponse(response.results) if self.fault == "old release" else response
 
@@ -417,3 +443,209 @@ async def test_a_region_without_geo_settings_waits_for_its_former_peers(sites, e
     else:
         sites.clock.now_ms += 31 * 24 * 60 * 60 * 1000
     assert await (await restart_alone(None)).run() == 1
+
+
+async def put_keys(bucket, *keys, name="bucket"):
+    info = find_bucket(bucket.site.index, name)
+    for key in keys:
+        row = info.bucket_id, key, METADATA, Content(b"x")
+        await bucket.site.commit(
+            commands.PutObject, *row, bucket_name=name, versioning=info.versioning
+        )
+
+
+def visible(bucket, *keys, name="bucket"):
+    bucket_id = find_bucket(bucket.site.index, name).bucket_id
+    return [key for key in keys if find_object(bucket.site.index, bucket_id, key)]
+
+
+async def stalled_regions(sites, versioning, **actions):
+    """Returns regions that both have ``key`` and ``log``, before the stream to the home stalls."""
+    home, other, link = await two_regions(sites, versioning, HOLDS_VERSION, **actions)
+    await put_keys(home, "key", "log")
+    await settle(home.site, other.site)
+    await link.flush()
+    link.cluster_version, link.is_stalled = HOLDS_VERSION, True
+    return home, other, link
+
+
+async def run_pass(bucket, link=None):
+    job = lifecycle(bucket, link)
+    await job.run()
+    return [(each.reason, each.scope) for each in job.holds()]
+
+
+@pytest.mark.parametrize("versioning", VERSIONING)
+@pytest.mark.parametrize("change", [SiteBucket.put, SiteBucket.tag, SiteBucket.delete])
+@pytest.mark.parametrize("fault", ["", "full sync", "lost data"])
+async def test_a_change_that_has_not_arrived_holds_only_its_key(sites, versioning, change, fault):
+    home, other, link = await stalled_regions(sites, versioning, **EXPIRE)
+    await put_keys(other, "unrelated")
+    await change(other)
+    link.fault = fault
+
+    assert await run_pass(home, link) == [("region-behind", "bucket/key")]
+    assert visible(home, "key", "log") == ["key"]
+    await settle(home.site, other.site)
+    assert visible(other, "unrelated", "log") == ["unrelated"]
+
+
+async def test_settings_that_have_not_arrived_hold_their_bucket(sites):
+    home, other, link = await stalled_regions(sites, "", **EXPIRE)
+    await set_rule(other)
+
+    assert await run_pass(home, link) == [("region-behind", "bucket")]
+    assert visible(home, "key", "log") == ["key", "log"]
+
+
+async def test_unrelated_settings_that_have_not_arrived_hold_nothing(sites):
+    home, other, link = await stalled_regions(sites, "", **EXPIRE)
+    await other.configure(c.POLICY, None)
+
+    assert await run_pass(home, link) == []
+    assert visible(home, "key", "log") == []
+
+
+@pytest.mark.parametrize("versioning", VERSIONING)
+async def test_a_write_after_the_query_wins_against_the_expiration(sites, versioning):
+    home, other, link = await stalled_regions(sites, versioning, **EXPIRE)
+    written = []
+
+    async def overwrite():
+        written.append(await other.put())
+
+    commits = Interrupted(home.site.gateway.commits, overwrite, commands.DeleteObject)
+    home.site.gateway = replace(home.site.gateway, commits=commits)
+    assert await lifecycle(home, link).run() == 2
+    await settle(home.site, other.site)
+    assert [home.current()] == [other.current()] == written
+
+
+@pytest.mark.parametrize("changed", range(7))
+async def test_a_change_is_found_on_any_page_of_a_long_history(sites, monkeypatch, changed):
+    monkeypatch.setattr(key_histories, "ROWS_PER_PAGE", 3)
+    home, other, link = await stalled_regions(sites, "Enabled", **EXPIRE)
+    names = [await home.put() for _ in range(12)]
+    for name in names[::2]:
+        await home.delete(name)
+    await settle(home.site, other.site)
+    if changed < 6:
+        await other.delete(names[2 * changed + 1])
+
+    await run_pass(home, link)
+    assert visible(home, "key", "log") == (["key"] if changed < 6 else [])
+
+
+@pytest.mark.parametrize("cause", ["unrepaired", "unlisted", "not compared", "lost region"])
+async def test_a_version_that_no_stream_will_deliver_holds_only_its_key(sites, cause):
+    home, other, link = await stalled_regions(sites, "Enabled", **EXPIRE)
+    await other.put()
+    link.other.send = lambda _: settle()  # The stream skips the version.
+    link.is_stalled = False
+    findings = {"unrepaired_count": 1} if cause == "unrepaired" else {"undecided_count": 200}
+    await set_comparison(home, None if cause == "not compared" else report(**findings))
+    if cause == "lost region":
+        state = PairState(peer_incarnation=b"1", inbound=report())
+        await commit_notes(home.site.gateway, pair_note("other", state), loss_note(2))
+
+    assert [scope for _, scope in await run_pass(home, link)] == ["bucket/key"]
+    assert visible(home, "key", "log") == ["key"]
+
+
+async def test_an_earlier_release_with_changes_from_a_lost_region_holds_everything(sites):
+    home, _, link = await two_regions(sites, "", **EXPIRE)
+    await home.put()
+    state = PairState(peer_incarnation=b"1", inbound=report())
+    await commit_notes(home.site.gateway, pair_note("other", state), loss_note(2))
+
+    with pytest.raises(IncompleteStateError, match="changes from a lost region"):
+        await lifecycle(home, link).run()
+
+
+async def test_a_last_marker_waits_only_for_the_deletions_of_its_own_key(sites):
+    home, other, link = await stalled_regions(sites, "Enabled", **MARKERS)
+    name = home.current()
+    await home.delete()
+    await settle(home.site, other.site)
+    await home.delete(name)
+    assert await run_pass(home, link) == [("region-behind", "bucket/key")]
+
+    await home.site.send(other.site)  # The stream's watermark stays behind.
+    assert await run_pass(home, link) == []
+    assert await home.versions() == [find_object(home.site.index, home.info.bucket_id, "log")]
+
+
+async def test_the_databases_hold_is_reported_with_its_duration(sites):
+    class Unconfirmed:
+        reason = "node n2 is down"
+
+        async def read_barrier(self):
+            pass
+
+        async def view(self):
+            return ClusterView("n1", "n1", 1, True, (), deletions_held_by=self.reason)  # noqa: FBT003
+
+    bucket, cluster, observer = await standalone(sites, "", **EXPIRE), Unconfirmed(), Observer()
+    await bucket.put()
+    bucket.site.gateway = replace(bucket.site.gateway, cluster=cluster)
+    job = lifecycle(bucket, observer=observer).job(3600)
+
+    await job.step()
+    sites.clock.now_ms += 100_000
+    await job.step()
+    assert [(each.reason, each.scope) for each in job.holds()] == [
+        ("database-unconfirmed", "everything")
+    ]
+    assert observer.waiting_s >= 100
+    assert bucket.current() is not None
+
+    cluster.reason = ""
+    await job.step()
+    assert (bucket.current(), job.holds(), observer.waiting_s) == (None, [], 0)
+
+
+async def with_later_bucket(sites, **actions):
+    """Returns a bucket that the pass visits before a bucket with an expired object."""
+    bucket = await standalone(sites, "", **actions)
+    await bucket.site.commit(commands.CreateBucket, "later", "owner", "", "us-east-1", "")
+    rule = c.LifecycleRule(status="Enabled", filter=c.LifecycleFilter(), **EXPIRE)
+    document = c.encode_configuration(c.LifecycleConfiguration(rule=(rule,)))
+    later_id = find_bucket(bucket.site.index, "later").bucket_id
+    await bucket.site.commit(
+        commands.PutBucketConfiguration, later_id, "later", c.LIFECYCLE, document
+    )
+    await put_keys(bucket, "log", name="later")
+    return bucket
+
+
+async def test_a_full_storage_class_stops_no_expiration_and_stays_visible(sites, monkeypatch):
+    transition = c.Transition(days=0, storage_class="GLACIER_IR")
+    bucket = await with_later_bucket(sites, transition=(transition,))
+    monkeypatch.setattr(
+        "rucket.service.s3.lifecycle_rules.BucketRules.allows_transition", lambda *_: True
+    )
+    await put_keys(bucket, *(f"{number:02}" for number in range(40)))
+    attempts = []
+
+    async def fail(*arguments):
+        attempts.append(arguments)
+        raise StorageFullError("the cold device is full")
+
+    monkeypatch.setattr(lifecycle_actions, "move_to_class", fail)
+    assert await run_pass(bucket) == [("failing", "bucket/00 and 39 more")]
+    assert visible(bucket, "log", name="later") == []
+    assert len(attempts) <= lifecycle_actions.ACTIONS_IN_FLIGHT_MAX
+
+
+async def test_a_bucket_that_cannot_be_listed_does_not_stop_the_pass(sites, monkeypatch):
+    bucket = await with_later_bucket(sites, **EXPIRE)
+    list_versions = lifecycle_job.list_versions
+
+    async def list_or_fail(context, query):
+        if query.bucket_id == bucket.info.bucket_id:
+            raise CorruptionError("a row", "checksum mismatch")
+        return await list_versions(context, query)
+
+    monkeypatch.setattr(lifecycle_job, "list_versions", list_or_fail)
+    assert await run_pass(bucket) == [("failing", "bucket")]
+    assert visible(bucket, "log", name="later") == []

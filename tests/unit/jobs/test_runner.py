@@ -21,7 +21,7 @@ from rucket.jobs.runner import (
     until_idle,
 )
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.holds import HeldError, Hold, HoldReason
 from rucket.ports.cluster import ClusterView
 from rucket.ports.jobs import JobName, JobState
 from rucket.state.job_controls import pause_job, start_job
@@ -354,3 +354,62 @@ def test_compaction_resumes_soon_after_a_pass_found_the_disk_full(world: World) 
     job = PacedCompaction(world.tasks, [FullAtFirst()], 1).job(JobName.COMPACTION)
     world.run(job, world.tasks.sleep(120))
     assert passes_s[1] - passes_s[0] < IDLE_INTERVAL_S + 1
+
+
+def _holds(world):
+    (status,) = world.runner.status()
+    return [(each.reason, each.scope, each.command) for each in status.holds]
+
+
+@pytest.mark.parametrize(
+    ("error", "state", "command"),
+    [
+        (StorageFullError("full"), JobState.FAILING, "rucket admin job list"),
+        (HeldError(HoldReason.NOT_JOINED, "not joined"), JobState.WAITING, "rucket geo join"),
+    ],
+)
+def test_a_hold_keeps_its_start_across_retries_and_ends_with_a_success(
+    world, error, state, command
+):
+    async def scenario():
+        await world.tasks.sleep(25.5)
+        (status,) = world.runner.status()
+        (hold,) = status.holds
+        assert (status.state, hold.scope, hold.command) == (state, "everything", command)
+        assert world.seen.held_s == {hold.reason: pytest.approx(25, abs=1)}
+        await world.tasks.sleep(10)
+        assert (_holds(world), world.seen.held_s) == ([], {hold.reason: 0})
+
+    world.run(Job(name="any", step=world.step(error, error, error, 60), retry_s=10), scenario())
+
+
+def test_a_pause_is_reported_as_a_hold(world):
+    async def scenario():
+        await world.commits.commit(pause_job(b"1" * 16, "repair", is_paused=True))
+        await world.tasks.sleep(10)
+        assert _holds(world) == [("paused", "everything", "rucket admin job resume repair")]
+        assert world.seen.held_s["paused"] > 5
+
+    world.run(Job(name=JobName.REPAIR, step=world.step(60), retry_s=10), scenario())
+
+
+def test_a_failure_within_a_pass_is_visible_and_the_work_still_counts(world):
+    failure = Hold(HoldReason.FAILING, "the device is full", "bucket", "key")
+    job = Job(name="any", step=world.step(60), retry_s=1, holds=lambda: [failure])
+    world.run(job, world.tasks.sleep(5))
+
+    (status,) = world.runner.status()
+    assert (status.state, status.last_error) == (JobState.FAILING, "the device is full")
+    assert (status.done_count, status.last_success_ms) == (1, None)
+    assert _holds(world) == [("failing", "bucket/key", "rucket admin job list")]
+
+
+def test_a_node_that_loses_the_leadership_drops_its_holds(world):
+    async def scenario():
+        await world.tasks.sleep(5)
+        world.cluster.leader = "two"
+        await world.tasks.sleep(5)
+        assert (_holds(world), world.seen.held_s) == ([], {"failing": 0})
+
+    step = world.step(StorageFullError("full"))
+    world.run(Job(name="any", step=step, retry_s=1, leader_only=True), scenario())

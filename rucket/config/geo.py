@@ -13,7 +13,12 @@ from rucket.config.section import (
     Section,
     SharedSecret,
 )
-from rucket.model.bind_address import BindAddress, parse_bind_address
+from rucket.model.bind_address import (
+    BindAddress,
+    PeerAddress,
+    parse_bind_address,
+    parse_peer_address,
+)
 from rucket.model.names import REGION_NAME
 
 REGION_COUNT_MAX: Final = 16
@@ -26,7 +31,7 @@ def _region(text: str) -> str:
             f"the region entry {text!r} must have the form REGION=HOST:PORT. Use a value such as "
             "us-east-1=10.0.0.1:9004"
         )
-    return f"{name}={parse_bind_address(address)}"
+    return f"{name}={parse_peer_address(address)}"
 
 
 class GeoSettings(Section):
@@ -35,10 +40,12 @@ class GeoSettings(Section):
 
     Attributes:
         regions: all regions, including this region, each as ``NAME=HOST:PORT``. NAME is the
-            region's `server.region`, and PORT is dedicated to replication. For a cluster, add an
-            entry for each node. Leave empty to disable multi-region replication.
+            region's `server.region`, HOST is an IP address or a DNS name, and PORT is dedicated to
+            replication. For a cluster, add an entry for each node, or a name that resolves to all
+            nodes. Leave empty to disable multi-region replication.
         bind: host and port to listen on, if different from the address that other regions use.
-            Required in a cluster.
+            Required if this region has several entries. If its entry has a DNS name, the default
+            host is that of `server.bind`.
         secret: shared secret that authenticates the regions. It must have at least 32 characters
             (``openssl rand -hex 32``) and be the same in all regions.
         peer_keys: rotatable keys that regions need in addition to `secret`. See
@@ -80,17 +87,24 @@ class GeoSettings(Section):
         return bool(self.regions)
 
     @property
-    def addresses(self) -> dict[str, list[BindAddress]]:
+    def addresses(self) -> dict[str, list[PeerAddress]]:
         """The addresses of each region, by name."""
-        found: dict[str, list[BindAddress]] = {}
+        found: dict[str, list[PeerAddress]] = {}
         for region in self.regions:
             name, _, address = region.partition("=")
-            found.setdefault(name, []).append(parse_bind_address(address))
+            found.setdefault(name, []).append(parse_peer_address(address))
         return found
 
-    def bind_address(self, local_region: str) -> BindAddress:
-        """Returns the address on which this node listens for other regions."""
-        return parse_bind_address(self.bind) if self.bind else self.addresses[local_region][0]
+    def bind_address(self, local_region: str, default_host: str = "127.0.0.1") -> BindAddress:
+        """Returns the address on which this node listens for other regions.
+
+        Args:
+            default_host: replaces a DNS name, which may belong to a load balancer.
+        """
+        if self.bind:
+            return parse_bind_address(self.bind)
+        host, port, is_name = self.addresses[local_region][0]
+        return BindAddress(default_host if is_name else host, port)
 
     def problem(self, local_region: str) -> str:
         """Validates the settings for `local_region`. Returns the error or an empty string."""

@@ -589,7 +589,7 @@ class Settings(BaseSettings):
         if not self.geo.is_enabled:
             return self
         region = self.server.region
-        address = self.geo.bind_address(region)
+        address = self.region_address
         used_addresses = {"server.bind": self.server.bind_address}
         if self.metrics.enabled:
             used_addresses["metrics.port"] = self.metrics_address
@@ -602,6 +602,11 @@ class Settings(BaseSettings):
                     f"region {region}. Change one of the two ports"
                 )
         return self
+
+    @property
+    def region_address(self) -> BindAddress:
+        """The address on which this node listens for other regions."""
+        return self.geo.bind_address(self.server.region, self.server.bind_address.host)
 
     @property
     def metrics_address(self) -> BindAddress:

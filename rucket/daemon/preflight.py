@@ -84,7 +84,7 @@ def check_addresses(settings: Settings) -> None:
 def _region_address(settings: Settings) -> tuple[str, BindAddress]:
     """Returns the listen address for inter-region traffic, along with the name of its setting."""
     setting = "geo.bind" if settings.geo.bind else "geo.regions"
-    return setting, settings.geo.bind_address(settings.server.region)
+    return setting, settings.region_address
 
 
 def check_member_addresses(settings: Settings) -> None:

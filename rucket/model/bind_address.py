@@ -1,7 +1,8 @@
 """Listen addresses in the form ``HOST:PORT``, with IPv6 addresses in brackets.
 
 The host must be an IP address or ``localhost`` (127.0.0.1). Host names are rejected so that a DNS
-change cannot alter the address that a server listens on.
+change cannot alter the address that a server listens on. Only the address of another region may
+have a DNS name (`parse_peer_address`).
 """
 
 from __future__ import annotations
@@ -10,10 +11,16 @@ import ipaddress
 import re
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import NamedTuple
 
 PORT_MAX = 65535
 
 _HOST_AND_PORT = re.compile(r"(?:\[(?P<bracketed>[^\]]*)\]|(?P<plain>[^:\[\]]*)):(?P<port>[0-9]+)")
+
+_DNS_NAME = re.compile(
+    r"(?=.{1,253}\Z)((?!-)[a-z0-9_-]{1,63}(?<!-)\.)*[a-z][a-z0-9-]{0,62}(?<!-)\.?"
+)
+"""The last label begins with a letter, so that a mistyped IP address is not taken for a name."""
 
 _ALL_HOSTS = {"0.0.0.0", "::"}  # noqa: S104 -- compared, not bound
 
@@ -95,6 +102,44 @@ def parse_bind_address(text: str) -> BindAddress:
             f"{text!r} is not a valid address: brackets are allowed only around an IPv6 address"
         )
     return BindAddress(parse_host(match["plain"] if bracketed is None else bracketed), port)
+
+
+class PeerAddress(NamedTuple):
+    """The address of a remote server.
+
+    Attributes:
+        host: an IP address without brackets, or a DNS name in lower case.
+    """
+
+    host: str
+    port: int
+    is_name: bool
+
+    def __str__(self) -> str:
+        """Formats the address so that `parse_peer_address` accepts it."""
+        return str(BindAddress(self.host, self.port))
+
+
+def parse_peer_address(text: str) -> PeerAddress:
+    """Like `parse_bind_address`, but also accepts a DNS name, which it does not resolve.
+
+    Raises:
+        ValueError: `text` is not a valid address.
+    """
+    host, _, port = text.rpartition(":")
+    name = host.lower()
+    has_port = text.isascii() and port.isdecimal() and 1 <= int(port) <= PORT_MAX
+    if has_port and host != "localhost" and _DNS_NAME.fullmatch(name):
+        return PeerAddress(name, int(port), is_name=True)
+    try:
+        address = parse_bind_address(text)
+    except ValueError:
+        raise ValueError(
+            f"{text!r} is not a valid HOST:PORT address. Use an IP address or a DNS name, and a "
+            f"port from 1 to {PORT_MAX}, such as 10.0.0.1:9004, [fd00::1]:9004 or "
+            "eu.example.com:9004"
+        ) from None
+    return PeerAddress(address.host, address.port, is_name=False)
 
 
 def parse_member_address(text: str) -> BindAddress:

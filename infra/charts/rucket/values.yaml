@@ -145,12 +145,12 @@ console:
 
 # Replication between regions. See docs/guides/regions.md.
 geo:
-  regions: [] # the address of every region, including this region: [eu-central-1=10.96.0.50:9004, …]
+  regions: [] # the IP address or DNS name of every region, including this region: [eu-central-1=eu.example.com:9004, …]
   secret: "" # 32 or more characters, the same in all regions
   leaving: false # refuse clients, so that the region can finish replicating before it is removed
   service:
     type: ClusterIP
-    clusterIP: "" # this region's address in `regions`, if all regions share a Kubernetes cluster
+    clusterIP: "" # this region's IP address in `regions`, if all regions share a Kubernetes cluster
     loadBalancerIP: ""
     annotations: {}
 

@@ -18,6 +18,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.settings_file.host_addresses import replication_addresses
 from rucket_platform.topology import DataRemoval
+from rucket_platform.topology.value_checks import is_dns_name
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -149,13 +150,16 @@ class KubernetesRegion(Region):
         """Return the chart values for the replication Service.
 
         Hosts and other Kubernetes clusters cannot reach a cluster IP, so they need a load balancer.
+        If the region has a DNS name, Kubernetes chooses the address.
         """
         requested: Any = pods.values
         for key in ("geo", "service", "type"):
             requested = requested.get(key) if isinstance(requested, Mapping) else None
+        is_named = is_dns_name(pods.region_address or "")
         if self._args.hosts is None and requested != "LoadBalancer":
-            return {"clusterIP": pods.region_address}
-        return {"type": "LoadBalancer", "loadBalancerIP": pods.region_address}
+            return {} if is_named else {"clusterIP": pods.region_address}
+        address = {} if is_named else {"loadBalancerIP": pods.region_address}
+        return {"type": "LoadBalancer", **address}
 
 
 def deep_merge(values: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:

@@ -309,7 +309,7 @@ class Kubernetes(Section):
     replicas: Integer = 3
     """The number of pods, which must be 1 or at least 3."""
     region_address: Text | None = None
-    """The IP address at which other regions reach this region. Required with `replicate`."""
+    """The IP address or DNS name that other regions connect to. Required with `replicate`."""
     endpoint: Text | None = None
     """The region's URL from outside Kubernetes. Required for buckets, users and IAM resources."""
     values: Document = Field(default_factory=dict, repr=False)

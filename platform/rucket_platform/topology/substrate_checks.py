@@ -12,6 +12,7 @@ from rucket_platform.topology.setting_checks import settings_in
 from rucket_platform.topology.value_checks import (
     check_ip_address,
     check_name,
+    is_dns_name,
 )
 
 if TYPE_CHECKING:
@@ -110,4 +111,5 @@ def _check_region_address(address: str | None, path: str) -> None:
             "this field is missing. Set it to the address at which other regions can reach this "
             "region",
         )
-    check_ip_address(address, path)
+    if not is_dns_name(address):
+        check_ip_address(address, path)

@@ -10,6 +10,7 @@ from rucket_platform.errors import TopologyError
 PORT_MAX = 65535
 
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
+_DNS_NAME = re.compile(r"((?!-)[A-Za-z0-9-]{1,63}(?<!-)\.)*[A-Za-z][A-Za-z0-9-]{0,62}(?<!-)\.?")
 _CONTROL_CHARACTER = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 
@@ -47,6 +48,11 @@ def check_port(port: int, path: str) -> None:
     """Refuse a number that is not a TCP port."""
     if not 1 <= port <= PORT_MAX:
         raise TopologyError(path, f"{port} is not a valid port (1 to {PORT_MAX})")
+
+
+def is_dns_name(address: str) -> bool:
+    """Return whether a string is a DNS name, as opposed to an IP address or a mistyped address."""
+    return _DNS_NAME.fullmatch(address) is not None
 
 
 def check_ip_address(address: str, path: str) -> None:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from rucket.config.sources import load_settings
+from rucket.model.bind_address import parse_peer_address
 from rucket.model.errors import ConfigurationError
 
 SECRET = "s" * 32
@@ -54,3 +59,28 @@ def test_what_can_t_be_is_refused_with_the_reason(settings, reason):
         _load(**settings)
     assert reason in str(refused.value)
     assert SECRET not in str(refused.value)
+
+
+def test_regions_can_have_dns_names():
+    geo = {"regions": ["eu=EU.store.test:9004", "us=us.store.test.:9005"], "secret": SECRET}
+    settings = load_settings(None, {"server": {"region": "us", "bind": "[::1]:9000"}, "geo": geo})
+
+    assert str(settings.geo.addresses["eu"][0]) == "eu.store.test:9004"
+    assert str(settings.region_address) == "[::1]:9005"
+
+
+@pytest.mark.parametrize(
+    "address",
+    ["10.0.0.256:1", "a..test:1", "-a.test:1", "a.test", "a.test:0", "u@a.test:1", "a/b:1", "ä:1"],
+)
+def test_a_malformed_address_is_refused(address):
+    with pytest.raises(ConfigurationError, match="IP address or a DNS name"):
+        _load(regions=["us=10.0.0.1:1", f"eu={address}"], secret=SECRET)
+
+
+@given(st.text("aZ09.:-_[]²\n", max_size=12))
+def test_a_parsed_address_can_be_parsed_again(text):
+    address = None
+    with suppress(ValueError):
+        address = parse_peer_address(text)
+    assert address is None or parse_peer_address(str(address)) == address

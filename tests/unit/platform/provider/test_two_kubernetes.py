@@ -54,6 +54,20 @@ def test_a_load_balancer_is_asked_for_at_the_address_of_its_region() -> None:
     assert us["service"] == {"clusterIP": "10.96.0.51"}
 
 
+def test_kubernetes_chooses_the_address_of_a_region_with_a_dns_name() -> None:
+    values = {"geo": {"service": {"type": "LoadBalancer"}}}
+    pods = {"namespace": "store", "region_address": "eu.store.test", "values": values}
+    other = {"namespace": "store", "region_address": "us-region.store.svc"}
+    regions = [{"name": "eu", "kubernetes": pods}, {"name": "us", "kubernetes": other}]
+
+    resources = given("kubernetes", regions=regions)
+
+    eu, us = (resources[f"HelmRelease {name}-pods"]["values"]["geo"] for name in ("eu", "us"))
+    assert (eu["service"], us["service"]) == ({"type": "LoadBalancer"}, {})
+    addresses = [entry.partition("=")[2] for entry in eu["regions"]]
+    assert addresses == ["eu.store.test:9004", "us-region.store.svc:9004"]
+
+
 def test_an_address_that_kubernetes_refuses_is_told_with_the_remedy(helm: Path) -> None:
     """Kubernetes knows nothing of the stack file."""
     (helm / "answer").write_text("echo 'Error: failed to allocate IP 192.0.2.50' >&2; exit 1\n")

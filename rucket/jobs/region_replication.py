@@ -1,12 +1,12 @@
 """The replication stream that sends every local change to another region at least once.
 
-The stream reads the applied log records after its position and deduplicates the changed rows. It
-sends the current state of those rows in batches. Once the other region has stored a batch durably,
-the position advances. The position is committed every second, so that a new leader can resume.
+The stream reads the applied log records after its position, deduplicates the changed rows, and
+queues them (`rucket.jobs.region_queue`). The queue sends the current state of those rows in the
+background. The position before the oldest unfinished change is committed every second, so that a
+new leader can resume.
 
-If the other region needs a version's data (WANTED), the data is sent in chunks in the background.
-The stream retries indefinitely if that region is unreachable, rejects the request, or reports that
-a change's timestamp is ahead of its own clock (AHEAD).
+After any failure, the stream returns to the committed position and retries indefinitely.
+`rucket.jobs.region_status` describes its states.
 
 If there is no position yet or the log has been truncated past it, a full sync runs concurrently
 (`rucket.service.geo.full_sync`). The position advances past a change only after the other region
@@ -19,13 +19,16 @@ from __future__ import annotations
 
 import logging
 import math
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from rucket.jobs.region_changes import ChangedRows, has_later_bucket_deletion, read_changes
+from rucket.jobs.region_changes import ChangedRows, read_changes
+from rucket.jobs.region_filling import Filling
 from rucket.jobs.region_handshakes import Handshakes
+from rucket.jobs.region_link import Link
 from rucket.jobs.region_ports import StreamPorts
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.region_status import Phase, StreamStatus
@@ -40,7 +43,7 @@ from rucket.model.errors import (
 )
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
-from rucket.model.region_messages import Batch, Result
+from rucket.model.region_messages import Batch
 from rucket.ports.jobs import JobName
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new
@@ -61,10 +64,9 @@ from rucket.state.rules.stream_rules import stream_note, stream_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.model.region_messages import BatchResponse
+    from rucket.jobs.region_queue import ChangeQueue
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
-    from rucket.service.geo.sending import Uploads
     from rucket.service.geo.stream_notes import StreamState
     from rucket.state.changes import Change
 
@@ -77,22 +79,12 @@ _POLL_INTERVAL_S: Final = 0.05
 _RETRY_S: Final = 1.0
 _RETRY_DELAY_S_MIN: Final = 0.2
 _RETRY_DELAY_S_MAX: Final = 2.0
-_AHEAD_PAUSE_S_MAX: Final = 1.0
-_MS_PER_S: Final = 1000
-_NO_POSITION: Final = StreamPosition(0, 0)
+_LOCAL_FAILURES_MAX: Final = 2
+_FAILS_LOCALLY: Final = "this region keeps failing to read or record its changes"
 _OWES_SYNC: Final = "some versions could not be sent and will be retried. See the server log"
 _CLOCK_IS_BEHIND: Final = "the remote region's clock is behind"
-_CLASHES: Final = "a bucket with the same name has a different owner in that region"
 
 _logger = logging.getLogger(__name__)
-
-
-class _ClockAheadError(Exception):
-    """The other region's clock is behind the local clock."""
-
-    def __init__(self, ahead_ms: int) -> None:
-        super().__init__()
-        self.ahead_ms = ahead_ms
 
 
 class RegionStream:
@@ -128,12 +120,14 @@ class RegionStream:
         self._created_hlc = self._now_hlc()
         self._position: StreamPosition | None = None
         self._heard: StreamPosition | None = None  # The other region has stored this position.
-        self._full_sync: FullSync | None = None
-        self._next_sync_step: tuple[FullSync | None] | None = None
-        resend = partial(self._send_changes, position=_NO_POSITION, with_data=False)
-        self._retries = Retries(ports, self.name, resend)
-        self._uploads = self._retries.new_uploads()
-        self._sync_uploads = self._retries.new_uploads()
+        self._filling: Filling | None = None
+        self._full_sync: FullSync | None = None  # The progress of `_filling` at the last step.
+        self._link = Link(ports, self._handshakes, self._status)
+        self._retries = Retries(self._link, partial(self._prepare, is_scan=True))
+        self._queue: ChangeQueue[StreamPosition] = self._retries.new_queue(is_scan=False)
+        self._attempted_number = 0  # An earlier attempt may have sent the records up to here.
+        self._failed_number = 0  # The stream had read up to here at its last failure.
+        self._local_failure_count = 0
         self._committed: tuple[StreamPosition, StreamState, FullSync | None] | None = None
         self._committed_at_s = 0.0
         self._has_moved = False
@@ -172,42 +166,61 @@ class RegionStream:
         Raises:
             OperatingError: The local region cannot be read or written at the moment.
         """
+        self._link.begin_step()
         try:
             if self._position is None:
                 await self._begin()
             elif self._handshakes.age_s > _HANDSHAKE_INTERVAL_S:
                 await self._refresh_handshake()
-            if self._full_sync is None:
-                self._full_sync = await self._withholding.start_due_sync(self._now_hlc())
-            self._uploads.check()
+            if self._filling is None:
+                self._fill(await self._withholding.start_due_sync(self._now_hlc()))
+            self._link.check()
             pause_s = await self._send_next()
-        except _ClockAheadError as error:
-            self._ports.observer.waits(self._ports.other.name)
-            if self._status.phase is not Phase.WAITING:
-                self._status.enter(Phase.WAITING, _CLOCK_IS_BEHIND, error.ahead_ms)
-                await self._status.commit()
-            return min(error.ahead_ms / _MS_PER_S, _AHEAD_PAUSE_S_MAX)
         except RegionUnreachableError as error:
             return await self._handle_failure(Phase.UNREACHABLE, str(error))
         except RegionRejectedError as error:
             return await self._handle_failure(Phase.REFUSED, str(error))
-        except OperatingError:
+        except Exception as error:
             self.reset()  # A failed transfer is repeated only from the committed position.
+            self._local_failure_count += 1
+            if (
+                isinstance(error, OperatingError)
+                and self._local_failure_count > _LOCAL_FAILURES_MAX
+            ):
+                with suppress(OperatingError):
+                    await self._handle_failure(Phase.WAITING, f"{_FAILS_LOCALLY}: {error}")
             raise
-        self._delay_s = _RETRY_DELAY_S_MIN
+        finally:
+            self._link.end_step()
+        if not self._status.has_failed:
+            self._delay_s = _RETRY_DELAY_S_MIN
         return pause_s
 
     def reset(self) -> None:
         """Discards in-memory progress, because another node may advance the committed position."""
-        self._uploads.cancel()
-        self._sync_uploads.cancel()
+        if self._position is not None:
+            self._failed_number = max(self._failed_number, self._position.sequence_number)
+        self._queue.abandon()
+        self._queue = self._retries.new_queue(is_scan=False)
+        self._fill(None)
         self._retries.reset()
-        self._next_sync_step = self._position = self._full_sync = self._committed = None
+        self._link.reset()
+        self._position = self._committed = None
+
+    def _fill(self, full_sync: FullSync | None) -> None:
+        """Starts a full sync, and discards the progress of an unfinished one."""
+        if self._filling is not None:
+            self._filling.queue.abandon()
+        self._filling, self._full_sync = None, full_sync
+        if full_sync is not None:
+            prepare = partial(self._prepare, is_scan=True)
+            queue: ChangeQueue[FullSync | None] = self._retries.new_queue(is_scan=True)
+            self._filling = Filling(self._ports, queue, full_sync, prepare)
 
     async def _handle_failure(self, phase: Phase, reason: str) -> float:
         """Reverts to the committed position and returns an exponential backoff delay."""
         self.reset()  # The next node that responds may have lost data.
-        if self._status.enter(phase, reason, self._handshakes.ahead_ms):
+        if self._status.fail(phase, reason, self._handshakes.ahead_ms):
             await self._status.commit()
         delay_s = self._delay_s * self._ports.gateway.random.uniform(0.5, 1.0)
         self._delay_s = min(2 * self._delay_s, _RETRY_DELAY_S_MAX)
@@ -230,14 +243,14 @@ class RegionStream:
 
     async def _begin(self) -> None:
         handshake = await self._handshakes.perform()
-        position, self._full_sync = await self._tasks.run_blocking(self._load)
+        position, full_sync = await self._tasks.run_blocking(self._load)
         heard, new_sync = handshake.heard, None
         if heard is None:  # The region is new or has lost its data.
             new_sync = self._new_full_sync(position)
         elif heard.sequence_number < position.sequence_number:
             # The region was restored from a backup. Its own later writes are not in the local log.
             new_sync, position = self._new_full_sync(position, heard.hlc), heard
-        self._full_sync = new_sync or self._full_sync
+        self._fill(new_sync or full_sync)
         self._update_state()
         if new_sync is not None:
             # Once the region has received a position, its handshake no longer reveals the loss.
@@ -251,6 +264,7 @@ class RegionStream:
             state = stream_note(snapshot, self.name, STATE_KEY)
             self._withholding.load(snapshot)
             applied = StreamPosition(*applied_position(snapshot))
+        self._attempted_number = applied.sequence_number
         if state is not None:
             self._status.sent_count = decode_state(state).sent_count
         if full_sync is not None:
@@ -280,8 +294,7 @@ class RegionStream:
         if self._full_sync is not None:
             since_hlc = min(since_hlc, self._full_sync.since_hlc or since_hlc)
         self._position = await self._tasks.run_blocking(self._applied)
-        self._full_sync = self._new_full_sync(self._position, since_hlc)
-        self._next_sync_step = None  # Discard the progress of an unfinished full sync.
+        self._fill(self._new_full_sync(self._position, since_hlc))
         self._update_state()
 
     def _applied(self) -> StreamPosition:
@@ -296,7 +309,7 @@ class RegionStream:
         is therefore never ahead of what the other region is known to have stored.
         """
         assert self._position is not None, "the replication stream has started"
-        position = self._uploads.resume_position(self._position)
+        position = self._queue.resume_mark(self._position)
         await self._retries.record()  # This covers every transfer that `position` has passed.
         self._update_state()
         full_sync = self._full_sync
@@ -307,22 +320,40 @@ class RegionStream:
         now_s = self._clock.monotonic_s()
         has_state_changed = self._committed is None or recorded[1:] != self._committed[1:]
         is_due = is_urgent or now_s - self._committed_at_s >= _COMMIT_INTERVAL_S
-        if recorded == self._committed or not (has_state_changed or (self._has_moved and is_due)):
+        has_recovered = self._has_recovered(position)
+        has_news = has_state_changed or (self._has_moved and is_due)
+        if not has_recovered and (recorded == self._committed or not has_news):
             return
         if self._handshakes.age_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
             return  # The new position would have concealed that the region has lost data.
         region = self._ports.gateway.settings.region
         batch = Batch(region, (), (), told=position, told_after=self._heard)
         await self._tasks.run_blocking(self._ports.other.send_changes, batch)
+        if has_recovered:
+            self._status.recover()
+            self._update_state()
+            recorded = position, self._status.state, full_sync
+        if self._committed is not None and position != self._committed[0]:
+            self._local_failure_count = 0
         progress = None if full_sync is None else full_sync.encode()
         await self._status.commit(position, StreamNote(FULL_SYNC_KEY, progress))
         self._committed, self._committed_at_s, self._heard = recorded, now_s, position
         self._has_moved = position != self._position
 
+    def _has_recovered(self, delivered: StreamPosition) -> bool:
+        """Returns whether the stream has failed, and the changes that failed have made progress."""
+        if self._link.has_failed_in_scan:
+            is_over = self._full_sync is None and not self._retries.backlog.version_count
+        else:
+            is_over = delivered.sequence_number >= self._failed_number
+        if is_over:
+            self._link.suspects.clear()
+        return self._status.has_failed and not self._link.suspects
+
     # --- Sending
 
     async def _send_next(self) -> float:
-        """Sends a batch of new changes, and then advances the full sync if one is running."""
+        """Queues the next changes of the log, of the full sync and of the retries."""
         assert self._position is not None, "the replication stream has started"
         try:
             found = await self._tasks.run_blocking(self._next_changes, self._position)
@@ -334,20 +365,45 @@ class RegionStream:
         self._report_current_lag(found.before, found.applied)
         if found.has_records:
             await self._relay_removals(found.changes, found.before)
-            await self._send_changes(found.changes, self._uploads, found.before)
+            await self._enqueue(found.changes, found.before)
             self._position = found.position
             self._has_moved |= found.needs_commit
             if found.needs_full_sync:
                 await self._start_full_sync("a bucket was renamed")
-        has_synced = self._full_sync is not None and await self._send_sync_batch(self._full_sync)
+        has_synced = await self._advance_full_sync(self._queue.resume_mark(self._position))
         has_retried = await self._retries.step()
-        self._full_sync = self._full_sync or self._retries.take_due_sync()
+        if self._filling is None:
+            self._fill(self._retries.take_due_sync())
         self._update_state()
+        has_work = found.has_records or has_synced
+        is_idle = all(each.is_idle for each in self._queues())
         if found.changes or has_synced or not found.has_records:
-            await self._save_progress(is_urgent=not found.has_records and not has_synced)
+            await self._save_progress(is_urgent=not has_work and self._queue.is_idle)
         # A new position reveals if the region is later restored to a state before the retry.
         self._has_moved |= has_retried
-        return 0.0 if found.has_records or has_synced or has_retried else _POLL_INTERVAL_S
+        if has_work or has_retried:
+            return 0.0
+        if is_idle:
+            return _POLL_INTERVAL_S
+        if not all(each.is_idle for each in self._queues()):
+            await self._link.wait(_POLL_INTERVAL_S)
+        return 0.0
+
+    def _queues(self) -> list[ChangeQueue[Any]]:
+        syncing = [] if self._filling is None else [self._filling.queue]
+        return [self._queue, self._retries.queue, *syncing]
+
+    async def _advance_full_sync(self, delivered: StreamPosition) -> bool:
+        """Returns whether a full sync is running and has made progress."""
+        if (filling := self._filling) is None:
+            return False
+        has_scanned = await filling.scan(delivered.hlc)
+        previous, self._full_sync = self._full_sync, filling.progress
+        if self._full_sync is None:
+            self._filling = None
+        if self._full_sync != previous and self._link.has_failed_in_scan:
+            self._link.suspects.clear()
+        return has_scanned or self._full_sync != previous
 
     async def _relay_removals(self, changes: Sequence[Change], position: StreamPosition) -> None:
         """Sends the tombstones from third regions that bucket deletions in `changes` rely on."""
@@ -355,44 +411,29 @@ class RegionStream:
         if len(regions) > 1 and any(isinstance(change, BucketChange) for change in changes):
             pages = relayed_removals(self._ports.index, changes, self._ports.other.name, regions)
             while (page := await self._tasks.run_blocking(lambda: next(pages, None))) is not None:
-                await self._send_changes(page, self._uploads, position)
+                await self._enqueue(page, position)
+                while self._queue.is_full:
+                    await self._link.wait(_POLL_INTERVAL_S)
+                    self._link.check()
 
     def _update_state(self) -> None:
+        if waiting := [each.ahead_ms for each in self._queues() if each.waits_for_clock]:
+            if self._status.phase is not Phase.WAITING:
+                self._status.enter(Phase.WAITING, _CLOCK_IS_BEHIND, max(waiting))
+            return
         reason = "" if self._retries.owed_sync is None else _OWES_SYNC
         phase = Phase.FILLING if reason or self._full_sync is not None else Phase.FOLLOWING
         self._status.enter(phase, reason, self._handshakes.ahead_ms)
 
-    async def _send_sync_batch(self, full_sync: FullSync) -> bool:
-        """Sends the next full sync batch, omitting data that the other region may already have.
-
-        Returns False while earlier large versions are still in transit.
-        """
-        self._sync_uploads.check()
-        if not self._sync_uploads.is_idle:
-            return False
-        if self._next_sync_step is not None:
-            self._full_sync = self._next_sync_step[0]
-            self._next_sync_step = None
-            return True
-        changes, next_sync = await self._tasks.run_blocking(full_sync.next, self._ports.index)
-        # A bucket's deletion must follow the tombstones that precede it in the log. Otherwise, a
-        # version that is still in transit would restore the bucket.
-        assert self._position is not None, "the replication stream has started"
-        if await self._tasks.run_blocking(
-            has_later_bucket_deletion, self._ports.index, changes, self._position.hlc
-        ):
-            return False
-        await self._send_changes(changes, self._sync_uploads, _NO_POSITION, with_data=False)
-        self._next_sync_step = (next_sync,)
-        return True
-
     def _next_changes(self, position: StreamPosition) -> ChangedRows:
+        if self._queue.is_full:
+            return ChangedRows([], position, position, self._applied().sequence_number)
         return read_changes(self._ports.index, self._ports.log, position, _READ_SIZE_BYTES_MAX)
 
     # --- Replication lag
 
     def _report_current_lag(self, position: StreamPosition, applied: int) -> None:
-        settled = self._uploads.resume_position(position)
+        settled = self._queue.resume_mark(position)
         count = applied - settled.sequence_number
         full_sync = self._retries.owed_sync or self._full_sync
         found = [settled.hlc] if count else []
@@ -429,51 +470,13 @@ class RegionStream:
             await self._wait_for_lane()
         return await self._moves.prepare(await self._withholding.filter(changes), is_scan=is_scan)
 
-    async def _send_changes(
-        self,
-        changes: Sequence[Change],
-        uploads: Uploads,
-        position: StreamPosition,
-        *,
-        with_data: bool = True,
-    ) -> None:
-        """Sends changes and waits until all have arrived, are in transfer or have been skipped.
-
-        Raises:
-            _ClockAheadError: The other region's clock has not yet reached the timestamp of a
-                change.
-        """
-        changes = await self._prepare(changes, is_scan=not with_data)
-        while changes:
-            sent = await self._tasks.run_blocking(
-                partial(self._ports.outgoing.build_batch, changes, with_data=with_data)
-            )
-            for unreadable in sent.unreadable:
-                self._retries.skip(unreadable.version)
-            if sent.batch.changes:
-                response = await self._tasks.run_blocking(
-                    self._ports.other.send_changes, sent.batch
-                )
-                for index, result in enumerate(response.results):
-                    if result is Result.CLASHES:
-                        self._retries.skip(sent.as_pending(index, _CLASHES))
-                wanted = []
-                for index in self._wanted_indexes(response):
-                    if not with_data and sent.is_small(index):
-                        wanted.append(sent.sources[index])
-                    else:
-                        await uploads.add(sent, index, position)
-                self._status.count_sent(len(response.results) - len(wanted))
-                to_resend = [changes[source] for source in dict.fromkeys(wanted)]
-                await self._send_changes(to_resend, uploads, position)
-            changes = changes[sent.change_count :]
-
-    def _wanted_indexes(self, response: BatchResponse) -> list[int]:
-        """Returns the batch indexes of the versions whose data the other region lacks."""
-        if Result.AHEAD in response.results:
-            raise _ClockAheadError(response.ahead_ms)
-        if Result.NOT_NOW in response.results:
-            raise RegionRejectedError(
-                f"region {self._ports.other.name} is not ready to apply the replicated changes yet"
-            )
-        return [index for index, each in enumerate(response.results) if each is Result.WANTED]
+    async def _enqueue(self, changes: Sequence[Change], position: StreamPosition) -> None:
+        """Queues the changes of the log records after `position`."""
+        try:
+            prepared = await self._prepare(changes, is_scan=False)
+        except (RegionRejectedError, RegionUnreachableError) as error:
+            self._link.fail(error, changes, is_scan=False)
+            self._failed_number = max(self._failed_number, position.sequence_number + 1)
+            raise
+        may_repeat = position.sequence_number < self._attempted_number
+        await self._queue.add(prepared, position, may_repeat=may_repeat)

@@ -10,11 +10,11 @@ from __future__ import annotations
 import logging
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from rucket.jobs.region_queue import ChangeQueue
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import PENDING_FROM_VERSION
-from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import (
@@ -23,21 +23,21 @@ from rucket.service.geo.pending import (
     pending_note,
     pending_versions,
 )
-from rucket.service.geo.sending import Uploads
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.commands import StreamNote
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.region_ports import StreamPorts
+    from rucket.jobs.region_link import Link
     from rucket.ports.index import Snapshot
     from rucket.service.geo.pending import PendingVersion
     from rucket.state.changes import Change
 
 _PAGE_SIZE: Final = 100
+_RETRIED_PER_PAGE: Final = 1000
 _LOGGED_PER_PAGE_MAX: Final = 3
 _PAUSE_S_MIN: Final = 1.0
 _PAUSE_S_MAX: Final = 30.0
@@ -51,40 +51,43 @@ class Retries:
     """Tracks the undelivered versions of one stream.
 
     Args:
-        send: Sends changes, and queues the large versions in the given transfers.
+        prepare: Returns the changes of a page that must be sent.
 
     Attributes:
+        queue: The versions that are being retried.
         backlog: The stored pending versions, as of the last measurement.
         owed_sync: The full sync that must be stored in place of the running sync's progress.
     """
 
     def __init__(
         self,
-        ports: StreamPorts,
-        stream: str,
-        send: Callable[[Sequence[Change], Uploads], Awaitable[None]],
+        link: Link,
+        prepare: Callable[[Sequence[Change]], Awaitable[Sequence[Change]]],
     ) -> None:
-        self._ports = ports
-        self._clock = ports.gateway.clock
-        self._stream = stream
-        self._send = send
+        self._link = link
+        self._ports = link.ports
+        self._clock = link.ports.gateway.clock
+        self._stream = link.ports.stream
+        self._prepare = prepare
         self.backlog = PendingBacklog()
         self.owed_sync: FullSync | None = None
         self._skipped: list[PendingVersion] = []
-        self._uploads = self.new_uploads()
+        self.queue: ChangeQueue[None] = self.new_queue(is_scan=True)
         self._page: list[PendingVersion] = []
         self._after = b""
         self._due_s = self._sync_due_s = self._measured_at_s = -math.inf
         self._pause_s = self._sync_pause_s = _PAUSE_S_MIN
 
-    def new_uploads(self) -> Uploads:
-        """Returns a queue of transfers whose unreadable versions are retried by this object."""
-        ports = self._ports
-        return Uploads(ports.tasks, ports.outgoing, ports.other, ports.gateway.index, self.skip)
+    def new_queue(self, *, is_scan: bool) -> ChangeQueue[Any]:
+        """Returns a queue whose undeliverable versions are retried by this object."""
+        return ChangeQueue(self._link, self.skip, is_scan=is_scan)
 
     def reset(self) -> None:
         """Discards the in-memory state, because the stream returns to its committed progress."""
-        self._uploads.cancel()
+        if not self.queue.is_idle and self._due_s < self._clock.monotonic_s():
+            self._pause()  # The stream must advance between the attempts.
+        self.queue.abandon()
+        self.queue = self.new_queue(is_scan=True)
         self._skipped, self._page, self.owed_sync = [], [], None
         self._measured_at_s = -math.inf
 
@@ -149,12 +152,11 @@ class Retries:
         if now_s - self._measured_at_s >= _MEASURE_INTERVAL_S:
             await self._ports.tasks.run_blocking(self._ports.index.read, self.measure)
         try:
-            self._uploads.check()
             if not self._page and not self.backlog.version_count:
                 self._pause_s, self._due_s, self._after = _PAUSE_S_MIN, now_s, b""
             elif not self._page and now_s >= self._due_s:
                 await self._send_page()
-            return bool(self._page) and self._uploads.is_idle and await self._resolve_page()
+            return bool(self._page) and self.queue.is_idle and await self._resolve_page()
         except RegionRejectedError:
             self._pause()  # The stream must advance between the attempts.
             raise
@@ -165,13 +167,13 @@ class Retries:
 
     async def _send_page(self) -> None:
         with self._ports.gateway.index.snapshot() as snapshot:
-            self._page = pending_versions(snapshot, self._stream, _PAGE_SIZE, self._after)
-        if len(self._page) == _PAGE_SIZE:
+            self._page = pending_versions(snapshot, self._stream, _RETRIED_PER_PAGE, self._after)
+        if len(self._page) == _RETRIED_PER_PAGE:
             self._after = self._page[-1].note_key
         else:
             self._after = b""
             self._pause()
-        await self._send([each.change for each in self._page], self._uploads)
+        await self.queue.add(await self._prepare([each.change for each in self._page]), None)
 
     async def _resolve_page(self) -> bool:
         """Deletes the notes of the versions whose current state the other region confirms.
@@ -183,7 +185,7 @@ class Retries:
         while page:
             changes = [each.change for each in page]
             sent = await ports.tasks.run_blocking(
-                partial(ports.outgoing.build_batch, changes, with_data=False)
+                partial(ports.outgoing.build_batch, changes, with_data=False, data_size_bytes_max=0)
             )
             unconfirmed = {each.version.change for each in sent.unreadable}
             if sent.batch.changes:
@@ -192,14 +194,14 @@ class Retries:
                 unconfirmed |= {changes[source] for source, each in results if each not in MERGED}
             covered, page = page[: sent.change_count], page[sent.change_count :]
             resolved += [each for each in covered if each.change not in unconfirmed]
-        await self._commit([StreamNote(each.note_key, None) for each in resolved])
+        for start in range(0, len(resolved), _PAGE_SIZE):
+            page = resolved[start : start + _PAGE_SIZE]
+            await self._commit([StreamNote(each.note_key, None) for each in page])
         return bool(resolved)
 
     async def _commit(self, notes: Sequence[StreamNote]) -> None:
         if not notes:
             return
-        context = self._ports.gateway
-        command = NoteStream(new_commit_id(context), self._stream, None, tuple(notes))
-        committed(await context.commits.commit(command))
+        await self._ports.commit_notes(*notes)
         if self.backlog.version_count <= _PAGE_SIZE:
             self._ports.gateway.index.read(self.measure)

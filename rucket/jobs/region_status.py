@@ -2,10 +2,12 @@
 
 ::
 
-    FOLLOWING <──> FILLING             The stream is connected and sends changes.
-        │ a request fails    ▲
-        ▼                    │ the stream reconnects
-    UNREACHABLE, REFUSED, WAITING
+    FOLLOWING <──> FILLING <──> WAITING (for the other region's clock)
+        │ a request fails     ▲
+        ▼                     │ the changes that failed make progress
+    UNREACHABLE, REFUSED, WAITING (for the local region)
+
+A successful handshake does not end a failure, so a stream that keeps failing keeps reporting it.
 """
 
 from __future__ import annotations
@@ -49,20 +51,33 @@ class StreamStatus:
     Attributes:
         state: The current state, without the number of changes sent.
         sent_count: The number of changes delivered since the stream began.
+        has_failed: Whether the stream has not yet recovered from its last failure.
     """
 
     def __init__(self, ports: StreamPorts) -> None:
         self._ports = ports
         self.state = StreamState(Phase.FOLLOWING.value)
         self.sent_count = 0
+        self.has_failed = False
 
     @property
     def phase(self) -> Phase:
         """The current phase."""
         return Phase(self.state.state)
 
+    def fail(self, phase: Phase, reason: str, ahead_ms: int) -> bool:
+        """Enters a state that lasts until `recover`. Returns whether the state has changed."""
+        self.has_failed = True
+        return self.enter(phase, reason, ahead_ms)
+
+    def recover(self) -> None:
+        """Allows the healthy states again."""
+        self.has_failed = False
+
     def enter(self, phase: Phase, reason: str, ahead_ms: int) -> bool:
         """Changes the state in memory. Returns whether it differs from the previous state."""
+        if self.has_failed and phase in _HEALTHY:
+            return False
         name = self._ports.other.name
         if phase is not self.phase:
             level = logging.INFO if phase in _HEALTHY else logging.WARNING

@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.region_comparison import RegionComparison
 from rucket.jobs.region_replication import RegionStream, StreamPorts
+from rucket.jobs.region_window import REQUEST_COUNT_MAX
 from rucket.jobs.restrictions.lane import RestrictionLane
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
-from rucket.net.http_client import HttpClient
 from rucket.net.outbound_proxy import DIRECT
+from rucket.net.paced_client import PacedHttpClient
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.runtime.system import SystemClock
@@ -26,7 +27,6 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.comparison.passes import ComparisonPorts
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
-from rucket.service.geo.sending import CONCURRENT_TRANSFERS_MAX
 from rucket.wire.internode.region_server import RegionsApp
 
 if TYPE_CHECKING:
@@ -45,6 +45,9 @@ _SEND_TIMEOUT_S: Final = 60.0
 _IDLE_S: Final = 120.0
 _MESSAGE_THREAD_COUNT: Final = 32
 _REQUEST_THREAD_COUNT: Final = 64
+_STREAM_THREAD_COUNT: Final = REQUEST_COUNT_MAX + 8
+"""The spare threads read the log and send handshakes while the window is full."""
+
 _PURPOSE: Final = "regions"
 _BURST_S: Final = 0.25
 """The burst allowance, which lets small messages pass the throttle without delay."""
@@ -73,7 +76,7 @@ def connect_regions(settings: Settings) -> dict[str, RegionClient]:
         name: RegionClient(
             name,
             [
-                HttpClient(
+                PacedHttpClient(
                     f"https://{address}",
                     CONNECT_TIMEOUT_S,
                     tls,
@@ -121,7 +124,7 @@ async def serve_regions(
     return await serve_nodes(
         settings,
         application,
-        settings.geo.bind_address(settings.server.region),
+        settings.region_address,
         region_identity(settings).server,
         idle_s=_IDLE_S,
         send_timeout_s=_SEND_TIMEOUT_S,
@@ -154,12 +157,13 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
     for name, client in clients.items():
         logs = resources.open_log(), resources.open_log()
         indexes = resources.open_index(), resources.open_index()
-        tasks = resources.create_tasks(1 + 2 * CONCURRENT_TRANSFERS_MAX, is_traced=True)
-        sealing_key = context.settings.sealing_key
+        tasks = resources.create_tasks(_STREAM_THREAD_COUNT, is_traced=True)
+        sealing_key, lock = context.settings.sealing_key, SystemThreads().lock()
         outgoing = OutgoingChanges(
-            local_region, indexes[0], context.blobs, context.encryption, sealing_key
+            local_region, indexes[0], context.blobs, context.encryption, sealing_key, lock
         )
-        ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer)
+        limit = settings.geo.max_bytes_per_s
+        ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer, limit)
         lane = RestrictionLane(_lane_ports(job_ports, lane_clients[name], observer))
         stream = RegionStream(ports, lane.wait_until_ahead)
         backlog = BacklogWatch(context, tasks, stream, logs[1])

@@ -10,6 +10,7 @@ re-encoding replace blobs. The row is therefore read again whenever a read fails
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 import msgspec
@@ -62,14 +63,15 @@ if TYPE_CHECKING:
     from rucket.model.region_messages import SentChange
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader, Snapshot
+    from rucket.ports.threads import Lock
     from rucket.service.encryption.object_encryption import ObjectEncryption
     from rucket.state.changes import Change
 
 SMALL_SIZE_BYTES_MAX: Final = 1024 * 1024
-"""The largest body that is included in a message. Larger bodies are sent in pieces."""
+"""The largest body that is sent without asking whether the other region needs it."""
 
-_BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
-_ROW_SIZE_BYTES: Final = 500
+BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
+ROW_SIZE_BYTES: Final = 500
 
 READ_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 MOVES_MAX: Final = 3
@@ -113,6 +115,13 @@ class OutgoingBatch(NamedTuple):
     change_count: int
     unreadable: tuple[Unreadable, ...] = ()
 
+    @property
+    def size_bytes(self) -> int:
+        """The approximate size of the uncompressed message."""
+        versions = [each for each in self.batch.changes if isinstance(each, SentVersion)]
+        data_bytes = sum(len(each.data or b"") for each in versions)
+        return data_bytes + ROW_SIZE_BYTES * len(self.batch.changes)
+
     def check_complete(self) -> None:
         """Raises the error of the first unreadable version, if any."""
         if self.unreadable:
@@ -140,11 +149,13 @@ class OutgoingBatch(NamedTuple):
 class OutgoingChanges:
     """Builds replication messages from a region's changes.
 
-    The methods are blocking. They may be called from any thread, but only one at a time.
+    The methods are blocking. They may be called from any thread, but only one at a time unless
+    there is a lock.
 
     Args:
         index: A dedicated reader.
         sealing_key: The key that encrypts the stored secret access keys.
+        lock: Guards `index`. Blobs are read without it.
     """
 
     def __init__(
@@ -154,30 +165,42 @@ class OutgoingChanges:
         blobs: ReadableBlobs,
         encryption: ObjectEncryption,
         sealing_key: bytes,
+        lock: Lock | None = None,
     ) -> None:
+        self._lock = lock or nullcontext()
         self._region = region
         self._index = index
         self._blobs = blobs
         self._encryption = encryption
         self._sealing_key = sealing_key
 
-    def build_batch(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
-        """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""
+    def build_batch(
+        self, changes: Sequence[Change], *, with_data: bool, data_size_bytes_max: int | None = None
+    ) -> OutgoingBatch:
+        """Builds messages for as many changes as fit in a batch. Deleted versions are skipped.
+
+        Args:
+            data_size_bytes_max: The largest body to include. The default is `SMALL_SIZE_BYTES_MAX`.
+                Such bodies count toward the size of the batch even if they are left out.
+        """
+        if data_size_bytes_max is None:
+            data_size_bytes_max = SMALL_SIZE_BYTES_MAX
+        limit_bytes = data_size_bytes_max if with_data else -1
         count = 0
-        with self._index.snapshot() as snapshot:
+        with self._lock, self._index.snapshot() as snapshot:
             origin = former_name(snapshot, self._region)
-            builder = _BatchBuilder(self._region, origin, self._sealing_key)
+            builder = _BatchBuilder(self._region, origin, self._sealing_key, data_size_bytes_max)
             for source, change in enumerate(changes):
                 builder.add_change(snapshot, change, source)
                 count += 1
-                if builder.size_bytes > _BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
+                if builder.size_bytes > BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
                     break
         buckets = tuple(builder.buckets.values())
         included: dict[int, SentChange] = {}
         unreadable = []
         for index, (sent, content) in enumerate(zip(builder.sent, builder.contents, strict=True)):
             try:
-                message = self._attach_data(buckets, sent, content, with_data=with_data)
+                message = self._attach_data(buckets, sent, content, limit_bytes)
             except (CorruptionError, DeviceError, EncryptionKeyError) as error:
                 unreadable.append(Unreadable(_as_pending(buckets, sent, str(error)), error))
                 continue
@@ -196,14 +219,13 @@ class OutgoingChanges:
         buckets: Sequence[BucketState],
         sent: SentChange,
         content: Content | None,
-        *,
-        with_data: bool,
+        limit_bytes: int,
     ) -> SentChange | None:
         """Returns the complete message, or None if the version has been deleted in the meantime."""
         if content is None or not isinstance(sent, SentVersion):
             return sent
         sent = self.with_key(sent)
-        if not with_data or size_of(content) > SMALL_SIZE_BYTES_MAX:
+        if size_of(content) > limit_bytes:
             return sent
         move_count = 0
         while content is not None:
@@ -220,7 +242,8 @@ class OutgoingChanges:
 
     def reread(self, change: VersionChange) -> Content | None:
         """Returns the current content of a version, or None if the version no longer exists."""
-        return current_content(self._index, change)
+        with self._lock:
+            return current_content(self._index, change)
 
     def with_key(self, sent: SentVersion) -> SentVersion:
         """Attaches the unwrapped data key to an SSE-S3 version.
@@ -235,7 +258,7 @@ class OutgoingChanges:
         )
 
     def read(self, content: Content) -> bytes:
-        """Reads all stored bytes of a small object, without decrypting them.
+        """Reads all stored bytes of a small or medium object, without decrypting them.
 
         Raises:
             FileNotFoundError: A blob is missing. The version may still exist.
@@ -294,7 +317,10 @@ def _as_pending(buckets: Sequence[BucketState], sent: SentChange, reason: str) -
 class _BatchBuilder:
     """Collects the changed rows, without object data."""
 
-    def __init__(self, region: str, origin: str | None, sealing_key: bytes) -> None:
+    def __init__(
+        self, region: str, origin: str | None, sealing_key: bytes, data_size_bytes_max: int
+    ) -> None:
+        self._data_size_bytes_max = data_size_bytes_max
         self._region = region
         self._origin = origin
         self._sealing_key = sealing_key
@@ -308,8 +334,8 @@ class _BatchBuilder:
         self.sent.append(sent)
         self.contents.append(content)
         self.sources.append(source)
-        self.size_bytes += _ROW_SIZE_BYTES
-        if content is not None and size_of(content) <= SMALL_SIZE_BYTES_MAX:
+        self.size_bytes += ROW_SIZE_BYTES
+        if content is not None and size_of(content) <= self._data_size_bytes_max:
             self.size_bytes += size_of(content)
 
     def add_change(self, snapshot: Snapshot, change: Change, source: int) -> None:

@@ -1,20 +1,15 @@
-"""Sends large versions in pieces in the background, so that they do not delay small changes.
+"""Sends large versions in pieces.
 
 The receiver keeps the pieces that have arrived, so an interrupted transfer can resume.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from rucket.model.errors import (
-    CorruptionError,
-    DeviceError,
-    EncryptionKeyError,
-    OperatingError,
     RegionRejectedError,
 )
 from rucket.model.region_messages import Result, SentVersion, UploadRequest
@@ -25,17 +20,14 @@ from rucket.state.rows import find_statistics
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator
 
-    from rucket.model.records import Content, ObjectMetadata, StreamPosition
+    from rucket.model.records import Content, ObjectMetadata
     from rucket.ports.index import IndexReader
     from rucket.ports.regions import PeerRegion
-    from rucket.ports.tasks import Task, Tasks
-    from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch, OutgoingChanges
-    from rucket.service.geo.pending import PendingVersion
+    from rucket.ports.tasks import Tasks
+    from rucket.service.geo.outgoing import LargeVersion, OutgoingChanges
 
 T = TypeVar("T")
 
-CONCURRENT_TRANSFERS_MAX: Final = 3
-WAITING_MAX: Final = 1000
 PIECE_SIZE_BYTES: Final = 8 * 1024 * 1024
 """The largest piece size that a sender proposes, and the only one that earlier releases use."""
 
@@ -44,8 +36,6 @@ PIECE_COUNT_MAX: Final = 60_000
 
 _SMALL_PIECE_COUNT_MAX: Final = 1000
 """Each piece becomes an extent of the replica, so a huge object does not get small pieces."""
-
-_PAUSE_S: Final = 0.05
 
 
 class Piece(NamedTuple):
@@ -177,96 +167,3 @@ async def send_in_pieces(
 def _is_bucket_deleted(index: IndexReader, version: LargeVersion) -> bool:
     with index.snapshot() as snapshot:
         return find_statistics(snapshot, version.as_pending("").bucket_id) is None
-
-
-class _Upload(NamedTuple):
-    version: LargeVersion
-    position: StreamPosition
-
-
-class Uploads:
-    """Manages the transfers of versions that are sent in pieces.
-
-    Args:
-        index: The event loop's reader.
-        skip: Takes over an unreadable version before its transfer stops holding back the position.
-    """
-
-    def __init__(
-        self,
-        tasks: Tasks,
-        outgoing: OutgoingChanges,
-        peer: PeerRegion,
-        index: IndexReader,
-        skip: Callable[[PendingVersion], None],
-    ) -> None:
-        self._index = index
-        self._skip = skip
-        self._tasks = tasks
-        self._outgoing = outgoing
-        self._peer = peer
-        self._waiting: deque[_Upload] = deque()
-        self._running: dict[int, tuple[_Upload, Task[None]]] = {}
-        self._number = 0
-        self._error: OperatingError | None = None
-
-    def resume_position(self, position: StreamPosition) -> StreamPosition:
-        """Returns `position`, or the stream position of the oldest unfinished transfer if
-        earlier.
-        """
-        uploads = [*self._waiting, *(upload for upload, _ in self._running.values())]
-        positions = [position, *(upload.position for upload in uploads)]
-        return min(positions, key=lambda each: each.sequence_number)
-
-    def check(self) -> None:
-        """Raises the error of a failed transfer, if any."""
-        error, self._error = self._error, None
-        if error is not None:
-            raise error
-
-    async def add(self, batch: OutgoingBatch, index: int, position: StreamPosition) -> None:
-        """Queues the transfer of a version that was sent without data. Waits if the queue is full.
-
-        Args:
-            position: The position from which the stream must resume if the transfer fails.
-        """
-        while len(self._waiting) >= WAITING_MAX:
-            await self._tasks.sleep(_PAUSE_S)
-            self.check()
-        self._waiting.append(_Upload(batch.extract_version(index), position))
-        self._start()
-
-    def _start(self) -> None:
-        while self._waiting and len(self._running) < CONCURRENT_TRANSFERS_MAX:
-            upload = self._waiting.popleft()
-            self._number += 1
-            task = self._tasks.spawn(self._run(self._number, upload), "send version")
-            self._running[self._number] = upload, task
-
-    async def _run(self, number: int, upload: _Upload) -> None:
-        try:
-            await send_in_pieces(
-                self._tasks, self._outgoing, self._peer, upload.version, self._index
-            )
-        except (CorruptionError, DeviceError, EncryptionKeyError) as error:
-            self._skip(upload.version.as_pending(str(error)))
-        except OperatingError as error:
-            self._error = error
-            return  # The transfer counts as pending until the stream rewinds.
-        except FileNotFoundError:
-            pass  # The version was replaced or deleted, and that change will be sent later.
-        del self._running[number]
-        self._start()
-
-    @property
-    def is_idle(self) -> bool:
-        """Whether all transfers are complete."""
-        return not self._running and not self._waiting
-
-    def cancel(self) -> None:
-        """Cancels all transfers. Called when the stream rewinds to an earlier position."""
-        self._waiting.clear()
-        for _, task in self._running.values():
-            task.cancel()
-        self._running.clear()
-        self._error = None

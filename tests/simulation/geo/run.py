@@ -15,7 +15,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.jobs import history, region_handshakes, region_replication
+from rucket.jobs import history, region_handshakes, region_queue, region_replication, region_window
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.geo import full_sync, outgoing, sending
 from rucket.service.geo.comparison import ranges
@@ -125,10 +125,16 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
     """Has a few objects take all the ways that many take, and seconds do for hours."""
     limits = (
         (outgoing, "SMALL_SIZE_BYTES_MAX", 2000),
-        (outgoing, "_BATCH_SIZE_BYTES_MAX", 6000),
+        (outgoing, "BATCH_SIZE_BYTES_MAX", 6000),
         (outgoing, "_CHANGES_MAX", 5),
         (sending, "PIECE_SIZE_BYTES", 8192),
-        (sending, "WAITING_MAX", 3),
+        (region_queue, "CHANGE_COUNT_MAX", 12),
+        (region_queue, "_OFFER_SIZE_BYTES_MIN", 500),
+        (region_window, "INITIAL_SIZE_BYTES", 16_384),
+        (region_window, "SIZE_BYTES_MAX", 65_536),
+        (region_window, "_SIZE_BYTES_MIN", 4096),
+        (region_window, "_BATCH_SIZE_BYTES_MIN", 1000),
+        (region_window, "_PIECE_SIZE_BYTES_MIN", 4096),
         (full_sync, "_ROWS_PER_STEP", 3),
         (region_replication, "_READ_SIZE_BYTES_MAX", 5000),
         (ranges, "ROWS_PER_RANGE", 12),

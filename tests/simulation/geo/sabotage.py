@@ -7,10 +7,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rucket.jobs import history
+from rucket.jobs.region_queue import ChangeQueue
 from rucket.jobs.region_replication import RegionStream
 from rucket.model.region_messages import BatchResponse, Result
 from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.sending import Uploads
 from rucket.service.geo.watermarks import replicated_from_region
 from rucket.service.identity import user_administration
 from rucket.state.rules import user_commands, version_merging
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tests.simulator.errors import SimulationError
 
 
-def _forget_uploads(self: Uploads, position: StreamPosition) -> StreamPosition:
+def _forget_uploads(self: ChangeQueue[Any], position: StreamPosition) -> StreamPosition:
     """Takes what is on its way in pieces for arrived."""
     del self
     return position
@@ -121,5 +121,5 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
     ),
 }
 
-FORGETS_UPLOADS = Sabotage(partial(replaced, Uploads, "resume_position", _forget_uploads))
+FORGETS_UPLOADS = Sabotage(partial(replaced, ChangeQueue, "resume_mark", _forget_uploads))
 """Large versions in transit count as arrived. Few seeds find this bug, so it has a scenario."""

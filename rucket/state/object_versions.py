@@ -29,6 +29,7 @@ from rucket.state.rows import (
     OBJECT,
     find_null_version,
     find_object_with_content,
+    find_statistics,
     object_row_key,
     prefix_end,
     put_null_version,
@@ -41,7 +42,6 @@ from rucket.state.version_aliases import add_alias, remove_alias
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Content, ObjectMetadata
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.deferred_deletions import Removal
 
 VERSIONING_ENABLED = "Enabled"
 VERSIONING_SUSPENDED = "Suspended"
@@ -94,31 +94,19 @@ def put_newest(
     current: Version | None,
     new: Version,
     statistics: BucketStatistics,
-    removal: Removal,
 ) -> None:
-    """Stores an object or a delete marker as the newest version of a key.
+    """Stores an object or a delete marker as the newest version, and makes `current` noncurrent.
 
-    The caller must have acquired references to the new version's blobs. The blobs of a replaced
-    version are released. In an unversioned bucket, the current version is replaced. With suspended
-    versioning, the null version is replaced.
+    The caller must have acquired references to the new version's blobs. If the new version is a
+    null version, the key must not already have one (`rucket.state.version_removal.write_newest`).
     """
-    metadata = new[0]
     counts = _Counts(transaction, bucket_id, statistics)
-    if statistics.versioning:
-        if metadata.is_null_version:
-            _drop_noncurrent_null(transaction, bucket_id, key, removal, counts)
-        if current is not None and not (metadata.is_null_version and current[0].is_null_version):
-            _put_noncurrent(transaction, bucket_id, key, current, counts)
-            counts.remove_current(current[0])
-            current = None
-            if metadata.is_delete_marker:
-                transaction.delete(Table.OBJECTS, object_row_key(bucket_id, key))
     if current is not None:
-        removal.release_content(current[1], current[0].version_id)
+        _put_noncurrent(transaction, bucket_id, key, current, counts)
         counts.remove_current(current[0])
-    if metadata.is_delete_marker:
-        if current is not None:
+        if new[0].is_delete_marker:
             transaction.delete(Table.OBJECTS, object_row_key(bucket_id, key))
+    if new[0].is_delete_marker:
         _put_noncurrent(transaction, bucket_id, key, new, counts)
     else:
         _put_current(transaction, bucket_id, key, new, counts)
@@ -135,51 +123,22 @@ def newest_version(
 
 
 def insert_version(
-    transaction: Transaction,
-    bucket_id: int,
-    key: str,
-    new: Version,
-    statistics: BucketStatistics,
-    removal: Removal,
+    transaction: Transaction, bucket_id: int, key: str, new: Version, hlc: int
 ) -> None:
-    """Inserts a version or delete marker in timestamp order.
+    """Inserts a version or delete marker in timestamp order. `hlc` is the time of its arrival.
 
     The caller must have acquired references to the blobs. If the new version is a null version, the
     key must not already have one.
     """
-    new = _with_arrival(transaction, new, removal.hlc)
+    new, statistics = _with_arrival(transaction, new, hlc), _statistics(transaction, bucket_id)
     add_alias(transaction, bucket_id, key, new[0])
     newest = newest_version(transaction, bucket_id, key, statistics)
     if newest is None or is_newer(new[0], newest[0]):
         current = None if newest is None or newest[0].is_delete_marker else newest
-        put_newest(transaction, bucket_id, key, current, new, statistics, removal)
+        put_newest(transaction, bucket_id, key, current, new, statistics)
         return
     counts = _Counts(transaction, bucket_id, statistics)
     _put_noncurrent(transaction, bucket_id, key, new, counts)
-    counts.write()
-
-
-def rename_current(
-    transaction: Transaction,
-    bucket_id: int,
-    keys: tuple[str, str],
-    renamed: Version,
-    replaced: Version | None,
-    statistics: BucketStatistics,
-    removal: Removal,
-) -> None:
-    """Moves an object from the first key to the second key in an unversioned bucket.
-
-    The blobs of any replaced object are released.
-    """
-    counts = _Counts(transaction, bucket_id, statistics)
-    transaction.delete(Table.OBJECTS, object_row_key(bucket_id, keys[0]))
-    counts.remove_current(renamed[0])
-    if replaced is not None:
-        removal.release_content(replaced[1], replaced[0].version_id)
-        counts.remove_current(replaced[0])
-    renamed = _with_arrival(transaction, renamed, removal.hlc)
-    _put_current(transaction, bucket_id, keys[1], renamed, counts)
     counts.write()
 
 
@@ -197,19 +156,12 @@ def _with_arrival(snapshot: Snapshot, version: Version, hlc: int) -> Version:
     return msgspec.structs.replace(metadata, arrived_hlc=arrived_hlc, move=move), content
 
 
-def remove_version(
-    transaction: Transaction,
-    bucket_id: int,
-    key: str,
-    removed: Version,
-    statistics: BucketStatistics,
-    removal: Removal,
-) -> None:
-    """Permanently deletes a version or delete marker.
+def remove_version(transaction: Transaction, bucket_id: int, key: str, removed: Version) -> None:
+    """Deletes the row of a version or delete marker. Only `revise_version` may call this.
 
     If it was the newest, the next version becomes current and keeps its original timestamp.
     """
-    metadata, content = removed
+    metadata, statistics = removed[0], _statistics(transaction, bucket_id)
     remove_alias(transaction, bucket_id, key, metadata)
     counts = _Counts(transaction, bucket_id, statistics)
     is_current = not statistics.versioning or _is_current(transaction, bucket_id, key, metadata)
@@ -218,7 +170,6 @@ def remove_version(
         counts.remove_current(metadata)
     else:
         _remove_noncurrent(transaction, bucket_id, key, metadata, counts)
-    removal.release_content(content, metadata.version_id)
     if statistics.versioning and (is_current or metadata.is_delete_marker):
         newest = None
         if is_current or transaction.get(Table.OBJECTS, object_row_key(bucket_id, key)) is None:
@@ -236,11 +187,28 @@ def replace_metadata(
     changed: ObjectMetadata,
     content: Content,
 ) -> None:
-    """Rewrites a version in place with changed metadata."""
+    """Rewrites a version in place. Its retention and legal hold must be unchanged."""
+    stored = find_version(transaction, bucket_id, key, name_of(changed))
+    assert stored is not None, "the caller has found the version"
+    locks = [(each.retention, each.legal_hold) for each in (stored[0], changed)]
+    assert locks[0] == locks[1], "only `revise_version` may change a lock"
+    rewrite_version(transaction, bucket_id, key, changed, content)
+
+
+def rewrite_version(
+    transaction: Transaction, bucket_id: int, key: str, changed: ObjectMetadata, content: Content
+) -> None:
+    """Rewrites a version in place, including its lock. Only `revise_version` may call this."""
     table, row_key = Table.OBJECTS, object_row_key(bucket_id, key)
     if not _is_current(transaction, bucket_id, key, changed):
         table, row_key = Table.OBJECT_VERSIONS, version_row_key(bucket_id, key, name_of(changed))
     transaction.put(table, row_key, OBJECT.encode(changed), CONTENT.encode(content))
+
+
+def _statistics(snapshot: Snapshot, bucket_id: int) -> BucketStatistics:
+    statistics = find_statistics(snapshot, bucket_id)
+    assert statistics is not None, "every bucket has counters"
+    return statistics
 
 
 def _is_current(
@@ -320,18 +288,6 @@ def _remove_noncurrent(
     if metadata.is_null_version:
         transaction.delete(Table.NULL_VERSIONS, object_row_key(bucket_id, key))
     counts.add_noncurrent(metadata, -1)
-
-
-def _drop_noncurrent_null(
-    transaction: Transaction, bucket_id: int, key: str, removal: Removal, counts: _Counts
-) -> None:
-    row_key = _noncurrent_row_key(transaction, bucket_id, key, NULL_VERSION)
-    if row_key is None:
-        return
-    replaced = _version_at(transaction, row_key)
-    if replaced is not None:
-        _remove_noncurrent(transaction, bucket_id, key, replaced[0], counts)
-        removal.release_content(replaced[1], replaced[0].version_id)
 
 
 def _noncurrent_row_key(

@@ -28,8 +28,8 @@ from rucket.state.import_access import (
     bucket_of_pass,
     ownership_refusal,
 )
-from rucket.state.object_lock import lock_clock_ms, removal_refusal
-from rucket.state.object_versions import find_version, insert_version, name_of, remove_version
+from rucket.state.object_lock import lock_clock_ms
+from rucket.state.object_versions import find_version, insert_version, name_of
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, quota_refusal
 from rucket.state.references import acquire, may_be_referenced
@@ -40,9 +40,10 @@ from rucket.state.rules.multipart_rules import abort_upload
 from rucket.state.rules.object_rules import change_attributes, no_such_bucket
 from rucket.state.tombstones import find_tombstone, put_tombstone
 from rucket.state.version_aliases import resolve_version_id
+from rucket.state.version_removal import Mirror, lock_refusal, revise_version
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo, BucketStatistics, ObjectMetadata
+    from rucket.model.records import BucketInfo, BucketStatistics
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import ChangeImport, ChangeImportedVersion, MergeVersion
     from rucket.state.deferred_deletions import Removal
@@ -133,8 +134,10 @@ def import_version(
     old = find_by_id(transaction, bucket, key, version_id_of(new))
     if (None if old is None else name_of(old[0])) != terms.replaced:
         return Conflicted()
-    now_ms = lock_clock_ms(hlc, terms.asked_at_ms)
-    if old is not None and (locked := _removal_refusal(bucket, key, old[0], now_ms)):
+    mirror = Mirror(lock_clock_ms(hlc, terms.asked_at_ms))
+    if old is not None and (
+        locked := ownership_refusal(bucket, key, old[0]) or lock_refusal(old[0], None, mirror)
+    ):
         return locked
     if refusal := _insertion_refusal(command, hlc, transaction, bucket, old):
         return refusal
@@ -143,10 +146,10 @@ def import_version(
         ending = AbortMultipartUpload(command.commit_id, bucket.bucket_id, key, command.upload_id)
         abort_upload(ending, hlc, transaction, removal)
     if old is not None:
-        _remove(bucket, key, old, hlc, transaction, removal)
+        locked = _remove(bucket, key, old, mirror, transaction, removal)
+        assert locked is None, "the lock was checked before anything was written"
     version = with_change_timestamps(new, [IMPORTED], hlc), command.content
-    statistics = _statistics(transaction, bucket)
-    insert_version(transaction, bucket.bucket_id, key, version, statistics, removal)
+    insert_version(transaction, bucket.bucket_id, key, version, hlc)
     return Committed(hlc)
 
 
@@ -182,39 +185,35 @@ def change_version(
     found = find_version(transaction, bucket.bucket_id, key, command.version)
     if found is None:
         return Conflicted()
+    if refusal := ownership_refusal(bucket, key, found[0]):
+        return refusal
+    mirror = Mirror(lock_clock_ms(hlc, command.asked_at_ms))
     if command.changes is None:
-        now_ms = lock_clock_ms(hlc, command.asked_at_ms)
-        if refusal := _removal_refusal(bucket, key, found[0], now_ms):
-            return refusal
-        _remove(bucket, key, found, hlc, transaction, removal)
-        return Committed(hlc)
+        return _remove(bucket, key, found, mirror, transaction, removal) or Committed(hlc)
     change = ChangeObject(
         command.commit_id,
         bucket.bucket_id,
         key,
         command.version,
         command.changes,
-        bypasses_governance=True,
         bucket_name=bucket.name,
-        asked_at_ms=command.asked_at_ms,
         region=import_of(bucket).region,
     )
-    return ownership_refusal(bucket, key, found[0]) or change_attributes(change, hlc, transaction)
-
-
-def _removal_refusal(
-    bucket: BucketInfo, key: str, version: ObjectMetadata, now_ms: int
-) -> Rejected | None:
-    return ownership_refusal(bucket, key, version) or removal_refusal(
-        replace(version, legal_hold=False), now_ms, bypasses_governance=True
-    )
+    return change_attributes(change, hlc, transaction, mirror)
 
 
 def _remove(
-    bucket: BucketInfo, key: str, old: Version, hlc: int, transaction: Transaction, removal: Removal
-) -> None:
-    statistics, metadata = _statistics(transaction, bucket), old[0]
-    remove_version(transaction, bucket.bucket_id, key, old, statistics, removal)
+    bucket: BucketInfo,
+    key: str,
+    old: Version,
+    mirror: Mirror,
+    transaction: Transaction,
+    removal: Removal,
+) -> Rejected | None:
+    if refusal := revise_version(transaction, (bucket.bucket_id, key), old, None, mirror):
+        return refusal
+    metadata, hlc = old[0], removal.hlc
+    removal.release_content(old[1], metadata.version_id)
     if region := import_of(bucket).region:
         # A null version's tombstone is backdated, or it would delete the key's next imported
         # version as well. See `deletion_hlc`.
@@ -223,6 +222,7 @@ def _remove(
         seen = {metadata.home_region: metadata.hlc, region: hlc, IMPORTED: hlc}
         tombstone = Tombstone(until_hlc, region, seen, hlc, bucket.owner_id)
         put_tombstone(transaction, bucket.name, key, name, tombstone)
+    return None
 
 
 def _statistics(snapshot: Snapshot, bucket: BucketInfo) -> BucketStatistics:

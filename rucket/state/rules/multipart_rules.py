@@ -16,7 +16,6 @@ from rucket.model.records import BucketStatistics, CompletedUpload, Content, Par
 from rucket.ports.index import Table
 from rucket.state.expirations import STALE_DECISION, rules_hold
 from rucket.state.import_access import IMPORT_RUNNING, IMPORT_UPLOAD, NO_IMPORT
-from rucket.state.object_versions import put_newest
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quota_counters import part_sizes, with_upload_bytes
 from rucket.state.quotas import Usage, part_growth, quota_refusal
@@ -42,6 +41,7 @@ from rucket.state.rules.object_rules import (
     no_such_bucket,
     write_refusal,
 )
+from rucket.state.version_removal import write_newest
 
 if TYPE_CHECKING:
     from rucket.ports.index import Transaction
@@ -137,9 +137,9 @@ def complete_upload(
     metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
     metadata = add_causal_history(command, metadata, current, statistics, transaction)
     # The object acquires its references before the parts release theirs.
-    acquire(to_acquire, transaction)
-    new = metadata, command.content
-    put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
+    place, new = (command.bucket_id, command.key), (metadata, command.content)
+    if refusal := write_newest(transaction, place, current, new, to_acquire, statistics, removal):
+        return refusal
     transaction.delete_range(Table.PARTS, *parts_range(command.upload_id))
     removal.release_content(to_release, command.upload_id)
     parts_bytes = sum(part.size_bytes for part, _ in parts.values())

@@ -37,14 +37,12 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
 from rucket.state.import_access import IMPORT_RUNNING
 from rucket.state.moves import move_of_rename
-from rucket.state.object_lock import lock_clock_ms, removal_refusal, retention_refusal
+from rucket.state.object_lock import lock_clock_ms
 from rucket.state.object_versions import (
     VERSIONING_ENABLED,
     find_version,
+    insert_version,
     name_of,
-    put_newest,
-    remove_version,
-    rename_current,
     replace_metadata,
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
@@ -53,6 +51,7 @@ from rucket.state.references import acquire, may_be_referenced
 from rucket.state.revisions import is_revision_of
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
 from rucket.state.tombstones import put_tombstone
+from rucket.state.version_removal import Mirror, Request, revise_version, write_newest
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Move, VersionName
@@ -118,16 +117,17 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
         refusal = quota_refusal(statistics, growth)
     if refusal is not None:
         return refusal
-    if command.content.extents:
-        if not may_be_referenced(command.content, transaction, is_shared=command.shares_blobs):
-            return Conflicted()
-        # Acquire first, because the new version may share blobs with the version it replaces.
-        acquire(command.content, transaction)
+    content = command.content
+    if content.extents and not may_be_referenced(
+        content, transaction, is_shared=command.shares_blobs
+    ):
+        return Conflicted()
     metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
     if command.region:
         metadata = add_causal_history(command, metadata, current, statistics, transaction)
-    new = metadata, command.content
-    put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
+    place, new = (command.bucket_id, command.key), (metadata, content)
+    if refusal := write_newest(transaction, place, current, new, content, statistics, removal):
+        return refusal
     return Committed(
         hlc,
         version_id=command.commit_id,
@@ -197,14 +197,13 @@ def delete_object(
     if removed is None:
         return Committed(hlc)
     metadata = removed[0]
-    refusal = _delete_refusal(command.condition, metadata) or removal_refusal(
-        metadata,
-        lock_clock_ms(hlc, command.asked_at_ms),
-        bypasses_governance=command.bypasses_governance,
+    request = Request(lock_clock_ms(hlc, command.asked_at_ms), command.bypasses_governance)
+    refusal = _delete_refusal(command.condition, metadata) or revise_version(
+        transaction, (bucket_id, key), removed, None, request
     )
     if refusal is not None:
         return refusal
-    remove_version(transaction, bucket_id, key, removed, statistics, removal)
+    removal.release_content(removed[1], metadata.version_id)
     _record_removal(
         command.region,
         hlc,
@@ -276,7 +275,9 @@ def _add_delete_marker(
     if marker.hlc != hlc:
         marker = with_change_timestamps(marker, [EXPIRED], hlc)
     new = msgspec.structs.replace(marker, move=command.move), Content()
-    put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
+    place = command.bucket_id, command.key
+    if refusal := write_newest(transaction, place, current, new, Content(), statistics, removal):
+        return refusal
     return Committed(
         hlc,
         version_id=command.commit_id,
@@ -291,29 +292,23 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is not None and statistics.is_importing:
         return IMPORT_RUNNING
-    return change_attributes(command, hlc, transaction)
+    request = Request(lock_clock_ms(hlc, command.asked_at_ms), command.bypasses_governance)
+    return change_attributes(command, hlc, transaction, request)
 
 
-def change_attributes(command: ChangeObject, hlc: int, transaction: Transaction) -> Outcome:
+def change_attributes(
+    command: ChangeObject, hlc: int, transaction: Transaction, grounds: Request | Mirror
+) -> Outcome:
     """Like `change_object`, but also allowed during an import."""
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None:
         if find_statistics(transaction, command.bucket_id) is None:
             return no_such_bucket()
         return no_such_version(command.key, command.version)
-    metadata, content = found
+    metadata = found[0]
     if metadata.is_delete_marker:
         return Rejected(MethodNotAllowed.code, details={"ResourceType": "DeleteMarker"})
     changes = command.changes
-    if changes.retention is not None:
-        refusal = retention_refusal(
-            metadata,
-            changes.retention,
-            lock_clock_ms(hlc, command.asked_at_ms),
-            bypasses_governance=command.bypasses_governance,
-        )
-        if refusal is not None:
-            return refusal
     restoration = metadata.restoration
     if changes.restoration is not None:
         restore_result = request_restoration(metadata, changes.restoration, hlc)
@@ -336,7 +331,9 @@ def change_attributes(command: ChangeObject, hlc: int, transaction: Transaction)
             name for name in REPLICATED_MUTABLE_ATTRIBUTES if getattr(changes, name) is not None
         )
         changed = with_change_timestamps(changed, list(changed_attributes), hlc)
-    replace_metadata(transaction, command.bucket_id, command.key, changed, content)
+    place = command.bucket_id, command.key
+    if refusal := revise_version(transaction, place, found, changed, grounds):
+        return refusal
     return Committed(
         hlc,
         version_id=metadata.version_id,
@@ -402,6 +399,11 @@ def rename_object(
         or (None if replaced is None else name_of(replaced[0])) != command.replaced
     ):
         return Conflicted()
+    for key, removed in {command.source_key: source, command.key: replaced}.items():
+        if removed is not None:
+            revise_version(transaction, (bucket_id, key), removed, None, None)
+    if replaced is not None:
+        removal.release_content(replaced[1], replaced[0].version_id)
     metadata = msgspec.structs.replace(source[0], placement_group=command.placement_group)
     if command.region:
         # Other regions see the renamed object as a new object, created at the time of the rename.
@@ -412,15 +414,7 @@ def rename_object(
         location = command.bucket_name, command.source_key
         move = move_of_rename(command, hlc)
         _record_removal(command.region, hlc, location, source[0], transaction, move=move)
-    rename_current(
-        transaction,
-        bucket_id,
-        (command.source_key, command.key),
-        (metadata, source[1]),
-        replaced,
-        statistics,
-        removal,
-    )
+    insert_version(transaction, bucket_id, command.key, (metadata, source[1]), hlc)
     return Committed(hlc, version_id=metadata.version_id, etag=metadata.etag)
 
 

@@ -34,8 +34,6 @@ from rucket.state.object_versions import (
     insert_version,
     name_of,
     newest_version,
-    remove_version,
-    replace_metadata,
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.references import acquire, may_be_referenced
@@ -51,6 +49,7 @@ from rucket.state.tombstones import (
     put_tombstone,
     record_conflict,
 )
+from rucket.state.version_removal import revise_version
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata, Retention, VersionName
@@ -145,7 +144,7 @@ def _merge_attributes(command: MergeVersion, transaction: Transaction) -> None:
     found = find_version(transaction, command.bucket_id, command.key, name_of(command.metadata))
     assert found is not None
     changed = with_latest_changes(found[0], command.metadata)
-    replace_metadata(transaction, command.bucket_id, command.key, changed, found[1])
+    revise_version(transaction, (command.bucket_id, command.key), found, changed, None)
 
 
 def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: Removal) -> None:
@@ -174,7 +173,9 @@ def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: 
         if is_comparable and not had_seen(winner[0], loser[0]):
             name = name_of(winner[0])
             record_conflict(transaction, location, loser, name, hlc, is_hidden=False)
-    insert_version(transaction, bucket_id, key, new, statistics, removal)
+        if not statistics.versioning and winner is new:
+            _remove(transaction, bucket_id, key, newest, removal)
+    insert_version(transaction, bucket_id, key, new, hlc)
 
 
 def merge_removal(
@@ -277,9 +278,8 @@ def _keep_hidden(
 def _remove(
     transaction: Transaction, bucket_id: int, key: str, removed: Version, removal: Removal
 ) -> None:
-    statistics = find_statistics(transaction, bucket_id)
-    assert statistics is not None
-    remove_version(transaction, bucket_id, key, removed, statistics, removal)
+    revise_version(transaction, (bucket_id, key), removed, None, None)
+    removal.release_content(removed[1], removed[0].version_id)
 
 
 def _end_upload(command: MergeVersion, transaction: Transaction, removal: Removal) -> None:

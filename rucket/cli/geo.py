@@ -155,7 +155,7 @@ def conflicts(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """List the object versions that were superseded by a concurrent write in another region."""
+    """List the object versions that were in conflict with a write or deletion in another region."""
     client = connect(endpoint, config)
     versions: list[dict[str, Any]] = []
     after = ""
@@ -193,6 +193,12 @@ def conflicts(
         "id": "id",
     }
     print_table(versions, columns)
+    for version in versions:
+        if version.get("is_kept_by_lock"):
+            typer.echo(
+                f"Object Lock kept version {version['id']} in bucket {version['bucket']}, which a "
+                "region had deleted or overwritten without having seen the lock"
+            )
 
 
 @app.command(epilog=_RESTORE_EPILOG)

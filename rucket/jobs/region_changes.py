@@ -12,6 +12,7 @@ from rucket.state.changes import (
     changes_of,
     find_changed_bucket,
     has_renamed_bucket,
+    returned_changes,
     should_replicate,
 )
 from rucket.state.commands import decode_command
@@ -83,6 +84,8 @@ def read_changes(
             if is_stream_command(command):
                 continue
             needs_commit = True
+            if returned := returned_changes(snapshot, command):
+                by_record.append((entry.hlc, returned))
             if entry.sequence_number in idle:
                 continue
             if should_replicate(snapshot, command):

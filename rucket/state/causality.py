@@ -37,6 +37,11 @@ def is_newer(version: ObjectMetadata, other: ObjectMetadata) -> bool:
     return (version.hlc, other.version_id) > (other.hlc, version.version_id)
 
 
+def change_timestamps(metadata: ObjectMetadata) -> dict[str, int]:
+    """Returns the time of the last change to each attribute. The caller must not modify it."""
+    return {} if metadata.history is None else metadata.history.changed
+
+
 def newest_timestamp(metadata: ObjectMetadata) -> int:
     """Returns the timestamp of the version's last change, or of its creation if unchanged."""
     changed = () if metadata.history is None else metadata.history.changed.values()

@@ -13,6 +13,7 @@ import msgspec
 
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
+from rucket.state.causality import is_newer
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     ChangeImport,
@@ -27,6 +28,7 @@ from rucket.state.commands import (
     DeleteObject,
     DeleteUser,
     MergeBucket,
+    MergeRemoval,
     MergeUser,
     MergeVersion,
     PutAccessKey,
@@ -39,13 +41,20 @@ from rucket.state.commands import (
 )
 from rucket.state.expirations import marker_name
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
+from rucket.state.lock_history import has_locks
 from rucket.state.moves import move_of_rename
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, find_register
-from rucket.state.rows import OBJECT, find_object_with_content, prefix_end, versions_prefix
+from rucket.state.rows import (
+    OBJECT,
+    find_object_with_content,
+    find_statistics,
+    prefix_end,
+    versions_prefix,
+)
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.rules.user_commands import needs_resend
-from rucket.state.tombstones import find_conflict, find_tombstone
+from rucket.state.tombstones import defeats_deletion, find_conflict, find_tombstone
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
@@ -142,8 +151,8 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
     if not properties_of(command).reaches_regions:
         return ()
     match command:
-        case PutObject(moved_from=name) if name is not None:
-            return (msgspec.structs.replace(_version_created(command, hlc), former_names=(name,)),)
+        case PutObject(moved_from=old) if old is not None:
+            return (msgspec.structs.replace(_version_created(command, hlc), former_names=(old,)),)
         case PutObject() | CompleteMultipartUpload():
             return (_version_created(command, hlc),)
         case DeleteObject():
@@ -224,6 +233,32 @@ def should_replicate(snapshot: Snapshot, command: Command) -> bool:
         return local != remote
     bucket = msgspec.structs.replace(local.bucket, bucket_id=remote.bucket.bucket_id)
     return msgspec.structs.replace(local, bucket=bucket) != remote
+
+
+def returned_changes(snapshot: Snapshot, command: Command) -> tuple[Change, ...]:
+    """Returns the version that a lock has kept from another region's deletion or overwrite.
+
+    The other regions may have dropped the version, so it is sent again. Such a command is usually
+    recorded as having no effect.
+    """
+    if isinstance(command, MergeRemoval):
+        name = command.version
+    elif isinstance(command, MergeVersion) and command.metadata.is_null_version:
+        name = NULL_VERSION
+    else:
+        return ()
+    statistics = find_statistics(snapshot, command.bucket_id)
+    if statistics is None or not statistics.versioning:
+        return ()  # Object Lock needs versioning.
+    found = find_version(snapshot, command.bucket_id, command.key, name)
+    if found is None or not has_locks(found[0]):
+        return ()
+    if isinstance(command, MergeVersion):
+        is_kept = is_newer(command.metadata, found[0])
+    else:
+        is_kept = defeats_deletion(snapshot, command.bucket_name, command.key, found[0])
+    location = command.bucket_id, command.bucket_name, command.key
+    return (VersionChange(*location, name_of(found[0])),) if is_kept else ()
 
 
 def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:

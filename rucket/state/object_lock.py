@@ -24,6 +24,8 @@ COMPLIANCE = "COMPLIANCE"
 NO_RETENTION = Retention("", 0)
 """The value to set in `ObjectChanges` to clear a version's retention."""
 
+LOCKED = Rejected(AccessDenied.code, "Access Denied because object protected by object lock.")
+
 
 def lock_clock_ms(hlc: int, requested_at_ms: int) -> int:
     """Returns the time against which retention is checked.
@@ -40,11 +42,11 @@ def removal_refusal(
 ) -> Rejected | None:
     """Returns the rejection if a version may not be permanently deleted, otherwise None."""
     if metadata.legal_hold:
-        return _locked()
+        return LOCKED
     retention = metadata.retention
     if retention is None or retention.retain_until_ms <= now_ms:
         return None
-    return None if retention.mode == GOVERNANCE and bypasses_governance else _locked()
+    return None if retention.mode == GOVERNANCE and bypasses_governance else LOCKED
 
 
 def retention_refusal(
@@ -59,7 +61,7 @@ def retention_refusal(
         return None
     if requested.mode == current.mode and requested.retain_until_ms >= current.retain_until_ms:
         return None
-    return None if current.mode == GOVERNANCE and bypasses_governance else _locked()
+    return None if current.mode == GOVERNANCE and bypasses_governance else LOCKED
 
 
 def is_stricter(retention: Retention, other: Retention | None) -> bool:
@@ -72,8 +74,3 @@ def is_stricter(retention: Retention, other: Retention | None) -> bool:
         and retention != other
         and retention.retain_until_ms >= other.retain_until_ms
     )
-
-
-def _locked() -> Rejected:
-    message = "Access Denied because object protected by object lock."
-    return Rejected(AccessDenied.code, message)

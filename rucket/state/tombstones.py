@@ -18,9 +18,11 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.feature_versions import FOREIGN_TOMBSTONES_VERSION, MOVES_VERSION
-from rucket.model.records import NULL_VERSION, Conflict, VersionName
+from rucket.model.hlc import physical_ms_of
+from rucket.model.records import NULL_VERSION, Conflict, Content, VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
+from rucket.state.lock_history import may_have_locks, merged_tombstones, with_terms
 from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import (
@@ -28,15 +30,18 @@ from rucket.state.rows import (
     TOMBSTONE,
     decode_ordered,
     find_bucket,
+    find_object,
     ordered,
     prefix_end,
 )
+from rucket.state.version_removal import Overwrite, checks_removals, lifted_locks, lock_refusal
 
 if TYPE_CHECKING:
-    from rucket.model.records import Content, ObjectMetadata, Tombstone
+    from rucket.model.records import ObjectMetadata, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import ForgetHistory
     from rucket.state.deferred_deletions import Removal
+    from rucket.state.version_removal import Mirror, Request
 
 _U64 = struct.Struct(">Q")
 _U64_MAX = 2**64 - 1
@@ -73,6 +78,49 @@ def find_tombstone(
     )
 
 
+def is_deleted_by(snapshot: Snapshot, version: ObjectMetadata, tombstone: Tombstone | None) -> bool:
+    """Returns whether the tombstone for a version's name covers the version, and no lock wins."""
+    if tombstone is None or (version.is_null_version and tombstone.hlc < version.hlc):
+        return False
+    return lock_refusal(snapshot, version, None, tombstone) is None
+
+
+def defeats_deletion(
+    snapshot: Snapshot, bucket_name: str, key: str, version: ObjectMetadata
+) -> bool:
+    """Returns whether a version has a tombstone, but stays because of a lock."""
+    if not may_have_locks(version):
+        return False
+    name = NULL_VERSION if version.is_null_version else name_of(version)
+    tombstone = find_tombstone(snapshot, bucket_name, key, name)
+    if tombstone is None or (version.is_null_version and tombstone.hlc < version.hlc):
+        return False
+    return not is_deleted_by(snapshot, version, tombstone)
+
+
+def is_known(snapshot: Snapshot, known: Tombstone | None, tombstone: Tombstone) -> bool:
+    """Returns whether merging `tombstone` would leave the stored tombstone unchanged."""
+    if known is None or known.hlc < tombstone.hlc:
+        return False
+    return not checks_removals(snapshot) or merged_tombstones(known, tombstone) == known
+
+
+def record_deletion(
+    transaction: Transaction,
+    location: tuple[str, str],
+    removed: ObjectMetadata,
+    tombstone: Tombstone,
+    grounds: Request | Mirror | Overwrite,
+) -> None:
+    """Writes the tombstone of a local deletion, with the locks that it saw and its bypass."""
+    name = NULL_VERSION if removed.is_null_version else name_of(removed)
+    if checks_removals(transaction):
+        checked = with_terms(tombstone, lifted_locks(removed, grounds), grounds.now_ms)
+        merged = merged_tombstones(find_tombstone(transaction, *location, name), checked)
+        tombstone = msgspec.structs.replace(merged, noted_hlc=tombstone.noted_hlc)
+    put_tombstone(transaction, *location, name, tombstone)
+
+
 def applies_to_bucket(snapshot: Snapshot, bucket_name: str, tombstone: Tombstone) -> bool:
     """Returns whether a tombstone applies to the bucket that is now named `bucket_name`.
 
@@ -104,8 +152,25 @@ def keep_foreign_tombstone(
         return
     value = transaction.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
     known = None if value is None else TOMBSTONE.decode(value)
-    if known is None or (known.owner_id == tombstone.owner_id and known.hlc < tombstone.hlc):
-        put_tombstone(transaction, bucket_name, key, version, tombstone)
+    if known is None or known.owner_id == tombstone.owner_id:
+        merge_tombstone(transaction, (bucket_name, key), version, known, tombstone)
+
+
+def merge_tombstone(
+    transaction: Transaction,
+    location: tuple[str, str],
+    version: VersionName,
+    known: Tombstone | None,
+    tombstone: Tombstone,
+) -> Tombstone | None:
+    """Stores another region's tombstone. Returns the result, or None if nothing has changed."""
+    if is_known(transaction, known, tombstone):
+        return None
+    if checks_removals(transaction):
+        merged = merged_tombstones(known, tombstone)
+        tombstone = msgspec.structs.replace(merged, noted_hlc=tombstone.noted_hlc)
+    put_tombstone(transaction, *location, version, tombstone)
+    return tombstone
 
 
 def find_conflict(
@@ -152,12 +217,23 @@ def record_conflict(
         )
 
 
+def record_survival(
+    transaction: Transaction, location: tuple[str, str], version: ObjectMetadata, hlc: int
+) -> None:
+    """Reports that a lock has kept a version. The record names the version as its own winner."""
+    name = name_of(version)
+    known = find_conflict(transaction, *location, name)
+    if known is None or known.winner != name:
+        record_conflict(transaction, location, (version, Content()), name, hlc, is_hidden=False)
+
+
 def forget_history(
     command: ForgetHistory, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
     """Removes the tombstones and conflict records listed in `command`, unless they have changed.
 
-    If a removed record holds a hidden version, that version's data is released.
+    If a removed record holds a hidden version, that version's data is released. A hidden version
+    stays while it is locked, unless it has been restored.
     """
     for expired in command.tombstones:
         value = transaction.get(Table.TOMBSTONES, expired.key)
@@ -168,10 +244,22 @@ def forget_history(
         if value is None:
             continue
         conflict = CONFLICT.decode(value)
-        if conflict.noted_hlc == expired.noted_hlc:
+        is_kept = conflict.is_hidden and _must_stay(transaction, expired.key, conflict, hlc)
+        if conflict.noted_hlc == expired.noted_hlc and not is_kept:
             transaction.delete(Table.CONFLICTS, expired.key)
             removal.release_content(conflict.content, conflict.metadata.version_id)
     return Committed(hlc)
+
+
+def _must_stay(snapshot: Snapshot, row_key: bytes, conflict: Conflict, hlc: int) -> bool:
+    hidden = conflict.metadata
+    if lock_refusal(snapshot, hidden, None, Overwrite(physical_ms_of(hlc))) is None:
+        return False
+    bucket_name, key, _ = decode_history_key(row_key)
+    bucket = find_bucket(snapshot, bucket_name)
+    copy = None if bucket is None else find_object(snapshot, bucket.bucket_id, key)
+    wanted = hidden.etag, hidden.retention, hidden.legal_hold
+    return copy is None or (copy.etag, copy.retention, copy.legal_hold) != wanted
 
 
 def conflicts_of(

@@ -291,6 +291,13 @@ def test_nothing_is_removed_that_another_region_has_just_locked(
     with pytest.raises(ClientError) as unsure:
         us.put_object_legal_hold(**version, LegalHold={"Status": "OFF"})
     assert unsure.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
+    with pytest.raises(ClientError) as unsure:
+        us.put_object_retention(
+            **version, Retention={"Mode": "COMPLIANCE", "RetainUntilDate": "2099-01-01T00:00:00Z"}
+        )
+    assert unsure.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
+    unchanged = us.head_object(**version)
+    assert (unchanged["ObjectLockLegalHoldStatus"], unchanged.get("ObjectLockMode")) == ("ON", None)
 
 
 def test_a_region_of_several_nodes_goes_on_telling_when_its_leader_dies(tmp_path: Path) -> None:

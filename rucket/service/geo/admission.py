@@ -26,6 +26,7 @@ from rucket.service.geo.comparison.notes import latest_trigger, recorded_horizon
 from rucket.service.geo.comparison.resolutions import gap_of, resolution_for
 from rucket.state.causality import is_newer
 from rucket.state.expirations import EXPIRED
+from rucket.state.lock_history import last_locked_hlc
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, find_register
 from rucket.state.rows import find_bucket
@@ -133,7 +134,8 @@ class Admission:
             # Deleting a null version would also have removed an older null version.
             found = find_version(snapshot, bucket.bucket_id, sent.key, name)
             if found is not None:
-                return is_newer(found[0], new)
+                # No purged deletion can have seen a later lock, which wins against an overwrite.
+                return is_newer(found[0], new) and last_locked_hlc(new) <= self._horizon.hlc
         tombstone = find_tombstone(snapshot, state.name, sent.key, name)
         return tombstone is None or tombstone.hlc < new.hlc
 

@@ -40,6 +40,8 @@ class ConflictView(msgspec.Struct, frozen=True):
         region, written_ms: Where and when the version was written.
         is_hidden: Whether the version must be restored before it can be read. Otherwise, it is a
             regular version of the key.
+        is_kept_by_lock: Whether another region deleted or overwrote the version without having seen
+            its Object Lock, so that the version was kept.
     """
 
     bucket: str
@@ -50,6 +52,7 @@ class ConflictView(msgspec.Struct, frozen=True):
     size_bytes: int
     etag: str
     is_hidden: bool
+    is_kept_by_lock: bool = False
 
 
 class RenamedBucket(msgspec.Struct, frozen=True):
@@ -110,6 +113,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
                 metadata.size_bytes,
                 metadata.etag,
                 conflict.is_hidden,
+                is_kept_by_lock=conflict.winner == version,
             )
         )
     renamed = tuple(RenamedBucket(name, register.detail) for name, register in clashes)

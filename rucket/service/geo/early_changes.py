@@ -38,6 +38,7 @@ from rucket.policy.access_control_list import (
     stored_acl,
 )
 from rucket.service.geo.grant_order import record_progress
+from rucket.state.causality import change_timestamps
 from rucket.state.entities import is_denial
 from rucket.state.grants.effects import (
     ATTRIBUTE_EFFECTS,
@@ -46,6 +47,7 @@ from rucket.state.grants.effects import (
     Effect,
     revokes,
 )
+from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting
 from rucket.state.object_lock import COMPLIANCE
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, recorded_changes
@@ -100,9 +102,15 @@ def _stored_part(
     found = bucket and find_version(snapshot, bucket.bucket_id, sent.key, name_of(remote))
     if not found or remote.history is None:
         return None
-    local, values, changed = found[0], dict[str, Any](), dict(remote.history.changed)
-    for name, hlc in remote.history.changed.items():
-        if hlc in cleared or _restricts(name, remote, local):
+    stamps = remote.history.changed
+    waiting = [
+        name for name in (RETENTION, LEGAL_HOLD) if name in stamps and stamps[name] not in cleared
+    ]
+    remote = without_lifting(remote, waiting)
+    sent = msgspec.structs.replace(sent, metadata=remote)
+    local, values, changed = found[0], dict[str, Any](), dict(change_timestamps(remote))
+    for name, hlc in change_timestamps(remote).items():
+        if hlc in cleared or lock_attribute_of(name) or _restricts(name, remote, local):
             continue
         if name == "acl":
             # The timestamp lets the complete ACL replace this one when the stream delivers it.
@@ -121,11 +129,7 @@ def _restricts(name: str, remote: ObjectMetadata, local: ObjectMetadata | None) 
         granted = stored_acl(remote.acl, remote.owner_id).grants
         return set(granted) <= set(_common_acl(local, remote).grants)
     if name == "retention":
-        if (new := remote.retention) is None or new.mode == COMPLIANCE:
-            return new is not None
-        return local is not None and (
-            local.retention is None or local.retention.retain_until_ms <= new.retain_until_ms
-        )
+        return remote.retention is not None and remote.retention.mode == COMPLIANCE
     if name == "legal_hold":
         return remote.legal_hold
     return ATTRIBUTE_EFFECTS.get(name) is Effect.NONE
@@ -190,11 +194,12 @@ def _revoking_change(change: SentChange, is_cleared: Callable[[int], bool]) -> S
             is_safe = revokes(entity) or (is_cleared(entity.newest_hlc) and not is_credential)
             return change if is_safe else None
         case SentVersion(metadata=metadata) if metadata.history is not None:
-            changed = {
-                name: hlc
-                for name, hlc in metadata.history.changed.items()
-                if is_cleared(hlc) or _restricts(name, metadata, None)
-            }
+            stamps, changed = metadata.history.changed, {}
+            for name, hlc in stamps.items():
+                # The history of a lock is sent together with the lock, or not at all.
+                subject = lock_attribute_of(name) or name
+                if is_cleared(stamps.get(subject, hlc)) or _restricts(subject, metadata, None):
+                    changed[name] = hlc
             return _with_attributes(change, {}, changed) if changed else None
         case _:
             return change if isinstance(change, SentBucket) else None

@@ -1,8 +1,10 @@
 """Acknowledges writes to ``Global`` buckets only after a majority of the regions has them.
 
-Object Lock changes likewise wait for the bucket's home region, which is the only region that
-permanently deletes versions. This module sends the changes in the same message format as the
-replication streams. The streams send the changes again later, which is harmless.
+Object Lock changes from bucket replication likewise wait for the bucket's home region, which is the
+only region that permanently deletes versions. Clients' lock changes are forwarded there instead.
+
+This module sends the changes in the same message format as the replication streams. The streams
+send the changes again later, which is harmless.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.tombstones import find_tombstone
+from rucket.state.tombstones import find_tombstone, is_known
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -403,7 +403,7 @@ def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
     if not isinstance(change, SentRemoval):
         return False
     known = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
-    return known is not None and known.hlc >= change.tombstone.hlc
+    return is_known(snapshot, known, change.tombstone)
 
 
 def _written_elsewhere(

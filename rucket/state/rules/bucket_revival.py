@@ -22,7 +22,7 @@ from rucket.state.registers import RegisterKind, find_register
 from rucket.state.rows import TOMBSTONE, find_bucket
 from rucket.state.rules import version_merging
 from rucket.state.rules.bucket_merging import is_merge_needed, merge_bucket
-from rucket.state.tombstones import find_conflict, history_key
+from rucket.state.tombstones import find_conflict, history_key, is_deleted_by
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState, ObjectMetadata
@@ -47,11 +47,11 @@ def revives_bucket(snapshot: Snapshot, state: BucketState, key: str, new: Object
     name = NULL_VERSION if new.is_null_version else name_of(new)
     # `find_tombstone` would hide the tombstone if another owner has taken the bucket's name.
     value = snapshot.get(Table.TOMBSTONES, history_key(state.name, key, name))
-    if value is not None:
-        tombstone = TOMBSTONE.decode(value)
-        if tombstone.owner_id in ("", theirs.owner_id) and tombstone.hlc >= new.hlc:
+    tombstone = None if value is None else TOMBSTONE.decode(value)
+    if tombstone and tombstone.owner_id in ("", theirs.owner_id) and tombstone.hlc >= new.hlc:
+        if is_deleted_by(snapshot, new, tombstone):
             return False
-    if find_conflict(snapshot, state.name, key, name_of(new)) is not None:
+    elif find_conflict(snapshot, state.name, key, name_of(new)) is not None:
         return False
     ours = find_bucket(snapshot, state.name)
     if ours is not None and ours.owner_id == theirs.owner_id:

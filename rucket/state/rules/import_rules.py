@@ -1,8 +1,8 @@
 """Applies the commands of an object import. No I/O.
 
 Only the newest pass of a running import can change versions, and only versions that came from the
-import's source. The import mirrors the source's legal holds and governance retention, so those do
-not restrict it. Retention in compliance mode does.
+import's source. The import may lift the legal holds and governance retentions that it has copied
+from the source, but no lock that a client has set (`rucket.state.version_removal`).
 """
 
 from __future__ import annotations
@@ -38,9 +38,15 @@ from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.bucket_rules import put_configuration
 from rucket.state.rules.multipart_rules import abort_upload
 from rucket.state.rules.object_rules import change_attributes, no_such_bucket
-from rucket.state.tombstones import find_tombstone, put_tombstone
+from rucket.state.tombstones import find_tombstone, record_deletion
 from rucket.state.version_aliases import resolve_version_id
-from rucket.state.version_removal import Mirror, lock_refusal, revise_version
+from rucket.state.version_removal import (
+    Mirror,
+    as_mirrored,
+    checks_removals,
+    lock_refusal,
+    revise_version,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, BucketStatistics
@@ -134,9 +140,10 @@ def import_version(
     old = find_by_id(transaction, bucket, key, version_id_of(new))
     if (None if old is None else name_of(old[0])) != terms.replaced:
         return Conflicted()
-    mirror = Mirror(lock_clock_ms(hlc, terms.asked_at_ms))
+    mirror = Mirror(lock_clock_ms(hlc, terms.asked_at_ms), import_of(bucket).started_ms)
     if old is not None and (
-        locked := ownership_refusal(bucket, key, old[0]) or lock_refusal(old[0], None, mirror)
+        locked := ownership_refusal(bucket, key, old[0])
+        or lock_refusal(transaction, old[0], None, mirror)
     ):
         return locked
     if refusal := _insertion_refusal(command, hlc, transaction, bucket, old):
@@ -148,6 +155,8 @@ def import_version(
     if old is not None:
         locked = _remove(bucket, key, old, mirror, transaction, removal)
         assert locked is None, "the lock was checked before anything was written"
+    if checks_removals(transaction):
+        new = as_mirrored(new, hlc)
     version = with_change_timestamps(new, [IMPORTED], hlc), command.content
     insert_version(transaction, bucket.bucket_id, key, version, hlc)
     return Committed(hlc)
@@ -187,7 +196,7 @@ def change_version(
         return Conflicted()
     if refusal := ownership_refusal(bucket, key, found[0]):
         return refusal
-    mirror = Mirror(lock_clock_ms(hlc, command.asked_at_ms))
+    mirror = Mirror(lock_clock_ms(hlc, command.asked_at_ms), import_of(bucket).started_ms)
     if command.changes is None:
         return _remove(bucket, key, found, mirror, transaction, removal) or Committed(hlc)
     change = ChangeObject(
@@ -217,11 +226,10 @@ def _remove(
     if region := import_of(bucket).region:
         # A null version's tombstone is backdated, or it would delete the key's next imported
         # version as well. See `deletion_hlc`.
-        is_null = metadata.is_null_version
-        name, until_hlc = (NULL_VERSION, metadata.hlc) if is_null else (name_of(metadata), hlc)
+        until_hlc = metadata.hlc if metadata.is_null_version else hlc
         seen = {metadata.home_region: metadata.hlc, region: hlc, IMPORTED: hlc}
         tombstone = Tombstone(until_hlc, region, seen, hlc, bucket.owner_id)
-        put_tombstone(transaction, bucket.name, key, name, tombstone)
+        record_deletion(transaction, (bucket.name, key), metadata, tombstone, mirror)
     return None
 
 

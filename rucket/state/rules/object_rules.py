@@ -36,7 +36,9 @@ from rucket.state.causality import (
 from rucket.state.cluster_version import cluster_version
 from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
 from rucket.state.import_access import IMPORT_RUNNING
+from rucket.state.lock_history import has_locks
 from rucket.state.moves import move_of_rename
+from rucket.state.null_versions import Location, uncover
 from rucket.state.object_lock import lock_clock_ms
 from rucket.state.object_versions import (
     VERSIONING_ENABLED,
@@ -50,8 +52,16 @@ from rucket.state.quotas import object_growth, quota_refusal
 from rucket.state.references import acquire, may_be_referenced
 from rucket.state.revisions import is_revision_of
 from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
-from rucket.state.tombstones import put_tombstone
-from rucket.state.version_removal import Mirror, Request, revise_version, write_newest
+from rucket.state.tombstones import record_deletion
+from rucket.state.version_removal import (
+    Mirror,
+    Overwrite,
+    Request,
+    checks_removals,
+    lock_refusal,
+    revise_version,
+    write_newest,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Move, VersionName
@@ -204,15 +214,19 @@ def delete_object(
     if refusal is not None:
         return refusal
     removal.release_content(removed[1], metadata.version_id)
+    location = Location(bucket_id, command.bucket_name, key)
     _record_removal(
         command.region,
         hlc,
-        (command.bucket_name, key),
+        location.by_name,
         metadata,
         transaction,
+        request,
         is_expiration=is_expiration,
         move=command.move,
     )
+    if command.region and metadata.is_null_version and has_locks(metadata):
+        uncover(transaction, location, removal)
     if not statistics.versioning:
         return Committed(hlc, existed=True)
     return Committed(
@@ -230,13 +244,13 @@ def _record_removal(
     location: tuple[str, str],
     removed: ObjectMetadata,
     transaction: Transaction,
+    grounds: Request | Overwrite,
     *,
     is_expiration: bool = False,
     move: Move | None = None,
 ) -> None:
     """Writes a tombstone if the deletion must be replicated to other regions."""
     if region:
-        version = NULL_VERSION if removed.is_null_version else name_of(removed)
         bucket = find_bucket(transaction, location[0])
         owner_id = "" if bucket is None else bucket.owner_id
         seen = version_vector_for_write(region, removed)
@@ -245,7 +259,7 @@ def _record_removal(
             # This tombstone deletes every null version up to its timestamp. See `deletion_hlc`.
             seen = {**tombstone.seen, region: hlc}
             tombstone = msgspec.structs.replace(tombstone, hlc=removed.hlc, seen=seen)
-        put_tombstone(transaction, *location, version, tombstone)
+        record_deletion(transaction, location, removed, tombstone, grounds)
 
 
 def _add_delete_marker(
@@ -326,7 +340,12 @@ def change_attributes(
     )
     if changes.legal_hold is not None and cluster_version(transaction) >= RELEASED_HOLDS_VERSION:
         changed = msgspec.structs.replace(changed, had_legal_hold=True)
-    if command.region or _may_start_replication(command, transaction):
+    changes_lock = changes.retention is not None or changes.legal_hold is not None
+    if (
+        command.region
+        or (changes_lock and checks_removals(transaction))
+        or _may_start_replication(command, transaction)
+    ):
         changed_attributes = (
             name for name in REPLICATED_MUTABLE_ATTRIBUTES if getattr(changes, name) is not None
         )
@@ -399,10 +418,14 @@ def rename_object(
         or (None if replaced is None else name_of(replaced[0])) != command.replaced
     ):
         return Conflicted()
-    for key, removed in {command.source_key: source, command.key: replaced}.items():
-        if removed is not None:
-            revise_version(transaction, (bucket_id, key), removed, None, None)
+    overwrite = Overwrite(physical_ms_of(hlc))
+    # Both versions are checked before either is removed.
+    refusal = None if replaced is None else lock_refusal(transaction, replaced[0], None, overwrite)
+    source_place = bucket_id, command.source_key
+    if refusal := refusal or revise_version(transaction, source_place, source, None, overwrite):
+        return refusal
     if replaced is not None:
+        revise_version(transaction, (bucket_id, command.key), replaced, None, overwrite)
         removal.release_content(replaced[1], replaced[0].version_id)
     metadata = msgspec.structs.replace(source[0], placement_group=command.placement_group)
     if command.region:
@@ -413,7 +436,7 @@ def rename_object(
         )
         location = command.bucket_name, command.source_key
         move = move_of_rename(command, hlc)
-        _record_removal(command.region, hlc, location, source[0], transaction, move=move)
+        _record_removal(command.region, hlc, location, source[0], transaction, overwrite, move=move)
     insert_version(transaction, bucket_id, command.key, (metadata, source[1]), hlc)
     return Committed(hlc, version_id=metadata.version_id, etag=metadata.etag)
 

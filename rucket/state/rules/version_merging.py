@@ -2,13 +2,14 @@
 
 The result is the same regardless of the order, delay or duplication of messages:
 
-- Versions are ordered by timestamp. A deleted version is never resurrected.
+- Versions are ordered by timestamp. A deleted version is never resurrected, unless it has a
+  lock that the deletion did not see (`rucket.state.lock_history`).
 - A key has at most one null version, and the newest one wins. Once it is deleted, only a null
-  version written after the deletion can take its place.
+  version written after the deletion can take its place (`rucket.state.null_versions`).
 - A version that loses to a concurrent write is recorded as a conflict. If no other row holds the
   version, the conflict keeps it as a hidden version.
-- Each mutable attribute is merged separately, and its latest change wins. Retention in compliance
-  mode is never shortened.
+- Each mutable attribute is merged separately, and its latest change wins. A change to a lock
+  overrides only the locks that its region had seen.
 
 A log entry's timestamp must be greater than every timestamp that the entry carries, so that later
 local writes win. A version that is ahead of this region's clock must therefore be sent again later.
@@ -24,10 +25,21 @@ import msgspec
 from rucket.model.records import NULL_VERSION, VersionHistory
 from rucket.state.causality import (
     REPLICATED_MUTABLE_ATTRIBUTES,
+    change_timestamps,
     had_seen,
     is_newer,
     newest_timestamp,
     tie_breaker,
+)
+from rucket.state.lock_history import has_locks, lock_history, may_have_locks, with_lock_history
+from rucket.state.null_versions import (
+    Location,
+    contest,
+    displace,
+    hide,
+    keep_hidden,
+    should_reappear,
+    uncover,
 )
 from rucket.state.object_versions import (
     find_version,
@@ -43,16 +55,20 @@ from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
 from rucket.state.tombstones import (
     applies_to_bucket,
+    defeats_deletion,
     find_conflict,
     find_tombstone,
+    is_deleted_by,
     keep_foreign_tombstone,
-    put_tombstone,
+    merge_tombstone,
+    put_conflict,
     record_conflict,
+    record_survival,
 )
-from rucket.state.version_removal import revise_version
+from rucket.state.version_removal import Merge, checks_removals, revise_version
 
 if TYPE_CHECKING:
-    from rucket.model.records import ObjectMetadata, Retention, VersionName
+    from rucket.model.records import ObjectMetadata, Retention, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import MergeRemoval, MergeVersion
     from rucket.state.deferred_deletions import Removal
@@ -75,10 +91,10 @@ def merge_version(
     needs_versions = new.is_delete_marker or not new.is_null_version
     if newest_timestamp(new) >= hlc or (needs_versions and not statistics.versioning):
         return Conflicted()
-    location = command.bucket_id, command.bucket_name, command.key
+    location = Location(command.bucket_id, command.bucket_name, command.key)
     need = merge_need_of(transaction, location, new)
     if need is MergeNeed.CHANGES:
-        _merge_attributes(command, transaction)
+        _merge_attributes(transaction, location, new, removal)
     if need is not MergeNeed.ALL:
         return Committed(hlc, version_id=new.version_id, existed=True)
     if not may_be_referenced(command.content, transaction, is_shared=bool(command.upload_id)):
@@ -87,10 +103,12 @@ def merge_version(
     if command.upload_id:
         _end_upload(command, transaction, removal)
     if command.winner is None:
-        _insert(command, hlc, transaction, removal)
+        _insert(transaction, location, (new, command.content), removal)
         record_if_returned(transaction, new, hlc)
     else:
-        _hide((new, command.content), command.winner, location[1:], hlc, transaction, removal)
+        hide(transaction, location, (new, command.content), command.winner, removal)
+        if has_locks(new) or command.winner.hlc < new.hlc:
+            uncover(transaction, location, removal)
     return Committed(
         hlc,
         version_id=new.version_id,
@@ -118,13 +136,19 @@ def merge_need_of(
 
     `location` is the bucket ID, the bucket name and the key.
     """
-    bucket_id, *names = location
-    bucket_name, key = names
+    bucket_id, bucket_name, key = location
     found = find_version(snapshot, bucket_id, key, name_of(new))
     if found is not None:
-        is_same = with_latest_changes(found[0], new) == found[0]
+        is_same = merged_attributes(snapshot, found[0], new) == found[0]
         return MergeNeed.NOTHING if is_same else MergeNeed.CHANGES
-    if find_conflict(snapshot, bucket_name, key, name_of(new)) is not None:
+    conflict = find_conflict(snapshot, bucket_name, key, name_of(new))
+    if conflict is not None and conflict.is_hidden and checks_removals(snapshot):
+        is_same = merged_attributes(snapshot, conflict.metadata, new) == conflict.metadata
+        is_settled = is_same and not should_reappear(snapshot, Location(*location), conflict)
+        return MergeNeed.NOTHING if is_settled else MergeNeed.CHANGES
+    if is_kept_by_lock(snapshot, location, new):
+        return MergeNeed.ALL
+    if conflict is not None:
         return MergeNeed.NOTHING
     if not new.is_null_version:
         tombstone = find_tombstone(snapshot, bucket_name, key, name_of(new))
@@ -140,42 +164,64 @@ def merge_need_of(
     return MergeNeed.ALL if lost_conflict else MergeNeed.NOTHING
 
 
-def _merge_attributes(command: MergeVersion, transaction: Transaction) -> None:
-    found = find_version(transaction, command.bucket_id, command.key, name_of(command.metadata))
-    assert found is not None
-    changed = with_latest_changes(found[0], command.metadata)
-    revise_version(transaction, (command.bucket_id, command.key), found, changed, None)
+def is_kept_by_lock(
+    snapshot: Snapshot, location: tuple[int, str, str], version: ObjectMetadata
+) -> bool:
+    """Returns whether a version's lock defeats a local tombstone or a newer null version."""
+    bucket_id, bucket_name, key = location
+    if not has_locks(version) or not checks_removals(snapshot):
+        return False
+    if defeats_deletion(snapshot, bucket_name, key, version):
+        return True
+    if not version.is_null_version:
+        return False
+    rival = find_version(snapshot, bucket_id, key, NULL_VERSION)
+    is_deleted = is_deleted_by(snapshot, version, find_tombstone(snapshot, bucket_name, key))
+    return not is_deleted and rival is not None and is_newer(rival[0], version)
 
 
-def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: Removal) -> None:
-    bucket_id, key = command.bucket_id, command.key
-    location, new = (command.bucket_name, key), (command.metadata, command.content)
-    if new[0].is_null_version:
-        tombstone = find_tombstone(transaction, *location)
-        if tombstone is not None and tombstone.hlc >= new[0].hlc:
-            _hide(new, NULL_VERSION, location, hlc, transaction, removal)
-            return
-        old = find_version(transaction, bucket_id, key, NULL_VERSION)
-        if old is not None and is_newer(old[0], new[0]):
-            _hide(new, name_of(old[0]), location, hlc, transaction, removal)
-            return
-        if old is not None:
-            if not had_seen(new[0], old[0]):
-                _keep_hidden(old, name_of(new[0]), location, hlc, transaction)
-            _remove(transaction, bucket_id, key, old, removal)
-    statistics = find_statistics(transaction, bucket_id)
+def _merge_attributes(
+    transaction: Transaction, location: Location, remote: ObjectMetadata, removal: Removal
+) -> None:
+    found = find_version(transaction, *location.by_id, name_of(remote))
+    if found is None:
+        conflict = find_conflict(transaction, *location.by_name, name_of(remote))
+        assert conflict is not None, "the version is hidden"
+        changed = merged_attributes(transaction, conflict.metadata, remote)
+        hidden = msgspec.structs.replace(conflict, metadata=changed)
+        put_conflict(transaction, *location.by_name, hidden)
+        uncover(transaction, location, removal)
+        return
+    changed = merged_attributes(transaction, found[0], remote)
+    if revise_version(transaction, location.by_id, found, changed, Merge()) is not None:
+        return
+    if defeats_deletion(transaction, *location.by_name, found[0]):
+        # The release of a hold may arrive after the deletion that followed it.
+        name = NULL_VERSION if changed.is_null_version else name_of(changed)
+        tombstone = find_tombstone(transaction, *location.by_name, name)
+        assert tombstone is not None, "the version has defeated this tombstone"
+        version, is_null = (changed, found[1]), changed.is_null_version
+        _delete(transaction, location, version, tombstone, removal, is_null=is_null)
+
+
+def _insert(transaction: Transaction, location: Location, new: Version, removal: Removal) -> None:
+    if new[0].is_null_version and not contest(transaction, location, new, removal):
+        return
+    statistics, hlc = find_statistics(transaction, location.bucket_id), removal.hlc
     assert statistics is not None
-    newest = newest_version(transaction, bucket_id, key, statistics)
+    newest = newest_version(transaction, *location.by_id, statistics)
     if newest is not None:
         winner, loser = (new, newest) if is_newer(new[0], newest[0]) else (newest, new)
         # A null version's history covers only the null versions that its writer had seen.
         is_comparable = loser[0].is_null_version or not winner[0].is_null_version
         if is_comparable and not had_seen(winner[0], loser[0]):
             name = name_of(winner[0])
-            record_conflict(transaction, location, loser, name, hlc, is_hidden=False)
-        if not statistics.versioning and winner is new:
-            _remove(transaction, bucket_id, key, newest, removal)
-    insert_version(transaction, bucket_id, key, new, hlc)
+            record_conflict(transaction, location.by_name, loser, name, hlc, is_hidden=False)
+        if not statistics.versioning and winner is new and not checks_removals(transaction):
+            displace(transaction, location, newest, removal)
+    insert_version(transaction, *location.by_id, new, hlc)
+    if defeats_deletion(transaction, *location.by_name, new[0]):
+        record_survival(transaction, location.by_name, new[0], hlc)
 
 
 def merge_removal(
@@ -183,36 +229,71 @@ def merge_removal(
 ) -> Outcome:
     """Deletes a version and leaves a tombstone.
 
-    Nothing is deleted if the local bucket with that name has a different owner.
+    Nothing is deleted if the local bucket with that name has a different owner, or if the version
+    has a lock that the deletion did not see. The result then has `existed` set.
     """
-    tombstone, location = command.tombstone, (command.bucket_name, command.key)
-    if tombstone.hlc >= hlc:
+    location = Location(command.bucket_id, command.bucket_name, command.key)
+    if command.tombstone.hlc >= hlc:
         return Conflicted()
-    local_tombstone = msgspec.structs.replace(tombstone, noted_hlc=hlc)
-    if not applies_to_bucket(transaction, command.bucket_name, tombstone):
-        keep_foreign_tombstone(transaction, *location, command.version, local_tombstone)
+    received = msgspec.structs.replace(command.tombstone, noted_hlc=hlc)
+    if not applies_to_bucket(transaction, command.bucket_name, received):
+        keep_foreign_tombstone(transaction, *location.by_name, command.version, received)
         return Committed(hlc, existed=True)
-    known = find_tombstone(transaction, *location, command.version)
-    if known is not None and known.hlc >= tombstone.hlc:
+    known = find_tombstone(transaction, *location.by_name, command.version)
+    tombstone = merge_tombstone(transaction, location.by_name, command.version, known, received)
+    if tombstone is None:
         return Committed(hlc, existed=True)
-    put_tombstone(transaction, *location, command.version, local_tombstone)
-    if find_statistics(transaction, command.bucket_id) is None:
-        return Committed(hlc)
-    if command.version == NULL_VERSION:
-        removed = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
-        if removed is None or removed[0].hlc > tombstone.hlc:
-            return Committed(hlc)
-        if not had_seen(tombstone, removed[0]):
-            _keep_hidden(removed, NULL_VERSION, location, hlc, transaction)
-    else:
-        removed = find_version(transaction, command.bucket_id, command.key, command.version)
-    if removed is not None:
-        _remove(transaction, command.bucket_id, command.key, removed, removal)
-    return Committed(hlc)
+    found = None
+    if find_statistics(transaction, command.bucket_id) is not None:
+        found = find_version(transaction, *location.by_id, command.version)
+    if found is None or (command.version == NULL_VERSION and found[0].hlc > tombstone.hlc):
+        return Committed(hlc, existed=known is not None and known.hlc >= received.hlc)
+    is_null = command.version == NULL_VERSION
+    is_deleted = _delete(transaction, location, found, tombstone, removal, is_null=is_null)
+    return Committed(hlc, existed=not is_deleted)
+
+
+def _delete(
+    transaction: Transaction,
+    location: Location,
+    version: Version,
+    tombstone: Tombstone,
+    removal: Removal,
+    *,
+    is_null: bool,
+) -> bool:
+    """Applies a tombstone to the version that it covers. Returns False if a lock defeats it."""
+    metadata, content = version
+    if revise_version(transaction, location.by_id, version, None, tombstone) is not None:
+        record_survival(transaction, location.by_name, metadata, removal.hlc)
+        return False
+    if is_null and not had_seen(tombstone, metadata):
+        keep_hidden(transaction, location, version, NULL_VERSION, removal.hlc)
+    removal.release_content(content, metadata.version_id)
+    if is_null and has_locks(metadata):
+        uncover(transaction, location, removal)
+    return True
+
+
+def merged_attributes(
+    snapshot: Snapshot, local: ObjectMetadata, remote: ObjectMetadata
+) -> ObjectMetadata:
+    """Returns a version with the in-place changes from both regions."""
+    merged = with_latest_changes(local, remote)
+    if not (may_have_locks(local) or may_have_locks(remote)) or not checks_removals(snapshot):
+        return merged
+    had_legal_hold = local.had_legal_hold or remote.had_legal_hold
+    if _lock_fields(local) != _lock_fields(remote):
+        merged = with_lock_history(merged, lock_history(local).merged(lock_history(remote)))
+    return msgspec.structs.replace(merged, had_legal_hold=had_legal_hold)
+
+
+def _lock_fields(metadata: ObjectMetadata) -> tuple[object, ...]:
+    return metadata.retention, metadata.legal_hold, change_timestamps(metadata)
 
 
 def with_latest_changes(local: ObjectMetadata, remote: ObjectMetadata) -> ObjectMetadata:
-    """Returns a version with the latest in-place changes from both regions."""
+    """Returns a version with the latest value of each attribute, as below cluster version 7."""
     ours = {} if local.history is None else local.history.changed
     theirs = {} if remote.history is None else remote.history.changed
     if not theirs:
@@ -247,39 +328,6 @@ def _stricter(
     if compliance_retentions:
         return max(compliance_retentions, key=lambda retention: retention.retain_until_ms)
     return latest
-
-
-def _hide(
-    new: Version,
-    winner: VersionName,
-    location: tuple[str, str],
-    hlc: int,
-    transaction: Transaction,
-    removal: Removal,
-) -> None:
-    """Stores the loser of a conflict as a hidden version.
-
-    The version must already hold references to its blobs.
-    """
-    if new[0].is_delete_marker:
-        removal.release_content(new[1], new[0].version_id)
-    record_conflict(transaction, location, new, winner, hlc, is_hidden=True)
-
-
-def _keep_hidden(
-    old: Version, winner: VersionName, location: tuple[str, str], hlc: int, transaction: Transaction
-) -> None:
-    """Saves a hidden copy of a version in a conflict record before the version is removed."""
-    if not old[0].is_delete_marker:
-        acquire(old[1], transaction)
-        record_conflict(transaction, location, old, winner, hlc, is_hidden=True)
-
-
-def _remove(
-    transaction: Transaction, bucket_id: int, key: str, removed: Version, removal: Removal
-) -> None:
-    revise_version(transaction, (bucket_id, key), removed, None, None)
-    removal.release_content(removed[1], removed[0].version_id)
 
 
 def _end_upload(command: MergeVersion, transaction: Transaction, removal: Removal) -> None:

@@ -15,7 +15,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.geo.restoring import Restore, RestoreSource
 from rucket.state.apply import took_effect
-from rucket.state.changes import EntityChange, changes_of, should_replicate
+from rucket.state.changes import EntityChange, changes_of, returned_changes, should_replicate
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.commands import JoinRegions, RaiseClusterVersion
 from rucket.state.entity_kinds import KINDS
@@ -35,19 +35,22 @@ _ROUNDS_MAX = 8
 
 
 class _TimedCommits(FakeCommits):
-    """Advances the clock around each command, and keeps those that took effect."""
+    """Advances the clock around each command, and keeps it with its timestamp, or 0 if idle."""
 
     def __init__(self, index: FakeIndex, clock: FakeClock) -> None:
         super().__init__(index, clock)
         self._clock = clock
         self.effective: list[tuple[Any, int]] = []
+        self.applied: list[tuple[Any, int]] = []
 
     async def commit(self, command: Any) -> Record:
         self._clock.now_ms += 1000
         outcome: Any = await super().commit(command)
         self._clock.now_ms += 1000
-        if took_effect(command, outcome):
-            self.effective.append((command, outcome.hlc))
+        hlc = outcome.hlc if took_effect(command, outcome) else 0
+        self.applied.append((command, hlc))
+        if hlc:
+            self.effective.append((command, hlc))
         return outcome
 
 
@@ -84,16 +87,23 @@ class Site:
 
     async def send(self, other: Site) -> bool:
         """Sends what the log has for `other`. Returns whether it had anything."""
-        commands = self._log.effective[self._positions.get(other, 0) :]
-        self._positions[other] = len(self._log.effective)
+        commands = self._log.applied[self._positions.get(other, 0) :]
+        self._positions[other] = len(self._log.applied)
         changes = [
             change
             for command, hlc in commands
-            if should_replicate(self.index, command)
+            if hlc and should_replicate(self.index, command)
             for change in changes_of(command, hlc)
+        ]
+        changes += [
+            each for command, _ in commands for each in returned_changes(self.index, command)
         ]
         await self.send_changes(other, list(dict.fromkeys(changes)))
         return bool(changes)
+
+    def skip_log(self) -> None:
+        """Treats the log so far as delivered to every region."""
+        self._log.applied = [(command, 0) for command, _ in self._log.applied]
 
     async def sync_fully(self, other: Site) -> None:
         """Sends everything to `other`, without the log."""

@@ -4,13 +4,14 @@ from dataclasses import replace
 
 from msgspec import structs
 
+from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.records import Content, ObjectMetadata, VersionName
 from rucket.service.commits import committed
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.s3.version_listing import VersionQuery, list_versions
 from rucket.state import commands
 from rucket.state.changes import VersionChange
-from rucket.state.object_versions import name_of
+from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket, find_object
 
 METADATA = ObjectMetadata(b"", 0, 1, "9dd4e461268c8034f5c8564e155c67a6", "owner")
@@ -61,11 +62,24 @@ class SiteBucket:
     async def set_versioning(self, versioning):
         await self._commit(commands.PutBucketVersioning, "bucket", versioning)
 
-    async def put(self):
-        return await self._write(commands.PutObject, metadata=METADATA, content=Content(b"x"))
+    async def put(self, **fields):
+        metadata = structs.replace(METADATA, **fields)
+        return await self._write(commands.PutObject, metadata=metadata, content=Content(b"x"))
 
-    async def delete(self, version=None):
-        return await self._write(commands.DeleteObject, version=version)
+    async def delete(self, version=None, **named):
+        return await self._write(commands.DeleteObject, version=version, **named)
+
+    async def enable_lock(self):
+        await self.set_versioning("Enabled")
+        await self.configure(OBJECT_LOCK, b"{}")
+
+    async def change(self, version, *, bypasses_governance=False, **changes):
+        fields = "key", version, commands.ObjectChanges(**changes), bypasses_governance, "bucket"
+        await self._commit(commands.ChangeObject, *fields)
+
+    def find(self, version):
+        found = self.info and find_version(self.site.index, self.info.bucket_id, "key", version)
+        return found and found[0]
 
     async def tag(self):
         changes = commands.ObjectChanges(tags={"keep": "yes"})

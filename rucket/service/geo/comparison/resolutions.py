@@ -11,10 +11,11 @@ from rucket.model.version_ids import version_id_of
 from rucket.service.commits import new_commit_id
 from rucket.state.causality import version_vector_of
 from rucket.state.commands import DeleteBucket, MergeRemoval
-from rucket.state.object_lock import removal_refusal
+from rucket.state.lock_history import with_terms
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
 from rucket.state.rows import find_bucket
+from rucket.state.version_removal import Request, checks_removals, lifted_locks, lock_refusal
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -71,20 +72,26 @@ async def delete_version(context: ServiceContext, gap: Gap, sent: SentVersion) -
     if bucket is None or found is None:
         return True
     metadata, subject = found[0], (gap.version_id, gap.key, gap.bucket)
-    if removal_refusal(metadata, context.clock.wall_ms(), bypasses_governance=False) is not None:
+    # A tombstone that a lock defeats would be reported as a conflict, so none is written.
+    request = Request(context.clock.wall_ms())
+    if context.index.read(lambda rows: lock_refusal(rows, metadata, None, request)) is not None:
         _logger.warning("Object Lock prevents deleting version %s of %r in bucket %s", *subject)
         return False
-    seen = version_vector_of(metadata)
+    tombstone = Tombstone(
+        metadata.hlc, metadata.home_region, version_vector_of(metadata), owner_id=bucket.owner_id
+    )
+    if context.index.read(checks_removals):
+        tombstone = with_terms(tombstone, lifted_locks(metadata, request), request.now_ms)
     command = MergeRemoval(
         new_commit_id(context),
         bucket.bucket_id,
         bucket.name,
         gap.key,
         NULL_VERSION if metadata.is_null_version else name,
-        Tombstone(metadata.hlc, metadata.home_region, seen, owner_id=bucket.owner_id),
+        tombstone,
     )
     outcome = await context.commits.commit(command)
-    if not isinstance(outcome, Committed):
+    if not isinstance(outcome, Committed) or (await context.index.look_up(find))[1] is not None:
         return False
     _logger.info("deleted undecided version %s of %r in bucket %s on request", *subject)
     return True

@@ -18,16 +18,28 @@ from rucket.service.geo.admission import Admission
 from rucket.service.geo.comparison.notes import baseline_hlc, purge_horizon
 from rucket.service.geo.comparison.ranges import immutable_fields
 from rucket.service.identity.key_wrapping import import_entity
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES, deletion_hlc, is_newer
+from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES, deletion_hlc
 from rucket.state.entities import find_entity
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.user_facts import USER_KINDS
+from rucket.state.null_versions import outranks
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_access_key, find_bucket, find_statistics
 from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed, removed_hlc_of
-from rucket.state.rules.version_merging import MergeNeed, merge_need_of, with_latest_changes
-from rucket.state.tombstones import applies_to_bucket, find_tombstone
+from rucket.state.rules.version_merging import (
+    MergeNeed,
+    is_kept_by_lock,
+    merge_need_of,
+    merged_attributes,
+)
+from rucket.state.tombstones import (
+    applies_to_bucket,
+    defeats_deletion,
+    find_tombstone,
+    is_deleted_by,
+    is_known,
+)
 from rucket.state.users.user_merging import access_key_changed_hlc
 from rucket.state.users.user_view import deleted_hlc_of, find_user_by_id, is_obsolete_fact
 
@@ -78,21 +90,28 @@ def _assess_version(
     snapshot: Snapshot, state: BucketState, sent: SentVersion, absent: Verdict
 ) -> Verdict:
     new, bucket = sent.metadata, find_bucket(snapshot, state.name)
+    is_defeated = defeats_deletion(snapshot, state.name, sent.key, new)
+    if bucket is None and is_defeated:
+        return Verdict.MISSING
     if bucket is None:
         return Verdict.PRESENT if _is_deleted(snapshot, state.name, sent) else absent
     if state.bucket is None or bucket.owner_id != state.bucket.owner_id:
         return absent  # The sender has yet to learn that the name belongs to another bucket.
     found = find_version(snapshot, bucket.bucket_id, sent.key, name_of(new))
     if found is not None:
-        return Verdict.PRESENT if _has_attributes(found[0], new) else Verdict.MISSING
+        return Verdict.PRESENT if _has_attributes(snapshot, found[0], new) else Verdict.MISSING
+    location = bucket.bucket_id, bucket.name, sent.key
+    need = merge_need_of(snapshot, location, new)
+    if is_kept_by_lock(snapshot, location, new) and need is not MergeNeed.NOTHING:
+        return Verdict.MISSING if is_defeated else absent
     null = None
     if new.is_null_version:
         null = find_version(snapshot, bucket.bucket_id, sent.key, NULL_VERSION)
-    if _is_deleted(snapshot, state.name, sent) or (null is not None and is_newer(null[0], new)):
+    has_lost = null is not None and outranks(snapshot, null[0], new)
+    if has_lost or _is_deleted(snapshot, state.name, sent):
         # A recent version that lost a conflict is still stored, as a hidden version.
-        need = merge_need_of(snapshot, (bucket.bucket_id, bucket.name, sent.key), new)
         is_wanted = need is MergeNeed.ALL and absent is Verdict.MISSING
-        return Verdict.MISSING if is_wanted else Verdict.PRESENT
+        return Verdict.MISSING if is_wanted and not new.is_delete_marker else Verdict.PRESENT
     # Deleting the offered null version would also have removed an older null version.
     return absent if null is None else Verdict.MISSING
 
@@ -103,12 +122,12 @@ def _is_deleted(snapshot: Snapshot, bucket_name: str, sent: SentVersion) -> bool
     return tombstone is not None and tombstone.hlc >= sent.metadata.hlc
 
 
-def _has_attributes(local: ObjectMetadata, remote: ObjectMetadata) -> bool:
+def _has_attributes(snapshot: Snapshot, local: ObjectMetadata, remote: ObjectMetadata) -> bool:
     """Returns whether every attribute is either equal or superseded by a local change."""
     changed = {} if local.history is None else local.history.changed
     return (
         immutable_fields(local) == immutable_fields(remote)
-        and with_latest_changes(local, remote) == local
+        and merged_attributes(snapshot, local, remote) == local
         and all(
             name in changed or getattr(local, name) == getattr(remote, name)
             for name in REPLICATED_MUTABLE_ATTRIBUTES
@@ -138,12 +157,11 @@ def _has_removal(snapshot: Snapshot, sent: SentRemoval, horizon_hlc: int) -> boo
     bucket = find_bucket(snapshot, sent.bucket_name)
     if bucket is not None:
         found = find_version(snapshot, bucket.bucket_id, sent.key, sent.version)
-        if found is not None and found[0].hlc <= sent.tombstone.hlc:
+        if found is not None and is_deleted_by(snapshot, found[0], sent.tombstone):
             return False
     # Regions purge at different times, and must not return purged tombstones to each other.
     known = find_tombstone(snapshot, sent.bucket_name, sent.key, sent.version)
-    is_known = known is not None and known.hlc >= sent.tombstone.hlc
-    return is_known or deletion_hlc(sent.tombstone) <= horizon_hlc
+    return is_known(snapshot, known, sent.tombstone) or deletion_hlc(sent.tombstone) <= horizon_hlc
 
 
 def _has_user(snapshot: Snapshot, sent: SentUser) -> bool:

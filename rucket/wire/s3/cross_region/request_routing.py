@@ -5,7 +5,8 @@
     GET, HEAD of an object   HomeRegion ──> the home region, or this region after a pull if the home
                                             region may lack a local change
                              LocalFirst, Any ──> other regions, if the object is missing here
-    delete with Object Lock  push the versions ──> the home region deletes them ──> pull the result
+    with Object Lock: delete a version, or change its retention or legal hold
+                             push the versions ──> the home region decides ──> pull the result
     part of an upload        the region that created the upload (`upload_routing`)
     change or copy           this region, after it has fetched an object that is missing here
 
@@ -48,7 +49,11 @@ from rucket.wire.s3.cross_region.upload_routing import (
     respond_from_upload_region,
 )
 from rucket.wire.s3.objects.leading_slashes import resolve_deletions
-from rucket.wire.s3.objects.object_request import requested_version, with_resolved_version
+from rucket.wire.s3.objects.object_request import (
+    OBJECT_DOCUMENT_SIZE_BYTES_MAX,
+    requested_version,
+    with_resolved_version,
+)
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, read_delete
 
@@ -60,12 +65,11 @@ if TYPE_CHECKING:
 
 _READS: Final = frozenset({"GetObject", "HeadObject"})
 _DELETES: Final = frozenset({"DeleteObject", "DeleteObjects"})
+_LOCK_CHANGES: Final = frozenset({"PutObjectRetention", "PutObjectLegalHold"})
+_HOME_OPERATIONS: Final = _DELETES | _LOCK_CHANGES
 _COPIES: Final = frozenset({"CopyObject", "UploadPartCopy"})
 _CHANGES: Final = frozenset(
-    {
-        *("PutObjectTagging", "DeleteObjectTagging", "PutObjectAcl"),
-        *("PutObjectRetention", "PutObjectLegalHold", "RestoreObject"),
-    }
+    {"PutObjectTagging", "DeleteObjectTagging", "PutObjectAcl", "RestoreObject", *_LOCK_CHANGES}
 )
 
 
@@ -77,16 +81,17 @@ async def execute_in_responsible_region(
     if may_forward and route.name in UPLOAD_OPERATIONS:
         if regions := await context.index.resolve(regions_of_upload, request, context, route):
             return await respond_from_upload_region(exchange, request, context, route, regions)
-    elif (may_forward and route.name in _READS) or route.name in _DELETES:
+    elif (may_forward and route.name in _READS) or route.name in _HOME_OPERATIONS:
         bucket = _find_bucket(context, request.bucket or "")
         if bucket is not None and route.name in _READS:
             return await _read(exchange, request, context, route, bucket)
-        if bucket is not None and _must_delete_in_home_region(request, context, route, bucket):
+        if bucket is not None and _needs_home_region(request, context, route, bucket):
             if not may_forward:
+                verb = "deleted" if route.name in _DELETES else "changed"
                 raise ServiceUnavailable(
-                    "The home region of this bucket is changing. Nothing was deleted. Try again."
+                    f"The home region of this bucket is changing. Nothing was {verb}. Try again."
                 )
-            return await _delete_in_home_region(exchange, request, context, route, bucket)
+            return await _execute_in_home_region(exchange, request, context, route, bucket)
     coordinator = coordinator_of(context)
     if coordinator is not None and (needed := await _needed_object(request, context, route)):
         bucket = _find_bucket(context, needed[0])
@@ -173,18 +178,20 @@ async def _read_from_other_regions(
     return None
 
 
-def _must_delete_in_home_region(
+def _needs_home_region(
     request: S3Request, context: ServiceContext, route: Route, bucket: BucketInfo
 ) -> bool:
-    """Returns whether a delete must be forwarded to the bucket's home region. Only the home region
-    knows about every Object Lock retention and legal hold.
+    """Returns whether a request must be forwarded to the bucket's home region.
+
+    Only the home region knows about every retention and legal hold. Nothing is committed here
+    first, so a request that the home region refuses or never receives has no effect.
     """
-    removes_versions = route.name == "DeleteObjects" or "versionId" in request.query
+    affects_versions = route.name != "DeleteObject" or "versionId" in request.query
     is_home_remote = home_of(context.settings, bucket) != context.settings.region
-    return is_home_remote and removes_versions and OBJECT_LOCK in bucket.configurations
+    return is_home_remote and affects_versions and OBJECT_LOCK in bucket.configurations
 
 
-async def _delete_in_home_region(
+async def _execute_in_home_region(
     exchange: Exchange,
     request: S3Request,
     context: ServiceContext,
@@ -192,8 +199,9 @@ async def _delete_in_home_region(
     bucket: BucketInfo,
 ) -> S3Response:
     home = home_of(context.settings, bucket)
-    body = await buffer_body(exchange, request, DELETE_SIZE_BYTES_MAX)
-    is_single = route.name == "DeleteObject"
+    is_deletion, is_single = route.name in _DELETES, route.name != "DeleteObjects"
+    size_bytes_max = DELETE_SIZE_BYTES_MAX if is_deletion else OBJECT_DOCUMENT_SIZE_BYTES_MAX
+    body = await buffer_body(exchange, request, size_bytes_max)
     refs = (
         [_requested_object(request)]
         if is_single

@@ -226,7 +226,8 @@ class RegionWitness(EventWitness):
         if need is not MergeNeed.CHANGES:
             return need is MergeNeed.NOTHING
         found = find_version(there, bucket.bucket_id, change.key, name_of(metadata))
-        assert found is not None, "it lacks changes alone"
+        if found is None:
+            return True  # The version has lost a conflict there, and is hidden.
         # It may be another region that has to tell of the others.
         return all(
             _changed(found[0]).get(attribute, 0) >= changed_hlc

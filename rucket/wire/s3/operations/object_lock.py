@@ -21,6 +21,7 @@ from rucket.model.records import Retention
 from rucket.service.s3.new_objects import records_released_holds
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
+from rucket.state.lock_history import retention_at
 from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.s3.objects.object_request import (
     LEGAL_HOLD,
@@ -55,11 +56,12 @@ class _LegalHold(Configuration, frozen=True):
 async def get_object_retention(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the retention of a version."""
     metadata, _ = await context.index.resolve(_find, request, context, "GetObjectRetention")
-    if metadata.retention is None:
+    retention = retention_at(metadata, context.clock.wall_ms())
+    if retention is None:
         raise NoSuchObjectLockConfiguration
     found = _Retention(
-        mode="GOVERNANCE" if metadata.retention.mode == "GOVERNANCE" else "COMPLIANCE",
-        retain_until_date=format_exact_iso8601(metadata.retention.retain_until_ms),
+        mode="GOVERNANCE" if retention.mode == "GOVERNANCE" else "COMPLIANCE",
+        retain_until_date=format_exact_iso8601(retention.retain_until_ms),
     )
     return xml_response(write_configuration(found, "Retention"))
 

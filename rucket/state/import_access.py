@@ -7,14 +7,22 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchBucket
-from rucket.model.feature_versions import IMPORTS_VERSION
+from rucket.model.feature_versions import ADMISSION_VERSION, IMPORTS_VERSION
 from rucket.model.imported_ids import is_imported_from
 from rucket.model.imports import IMPORT, import_of, is_importing
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Rejected
-from rucket.state.rows import JOINED_REGION_NAME, find_bucket, find_statistics, put_statistics
+from rucket.state.rows import (
+    JOINED_REGION_NAME,
+    REJOIN_DEADLINE,
+    REJOIN_STREAM,
+    find_bucket,
+    find_statistics,
+    put_statistics,
+)
+from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
@@ -55,8 +63,19 @@ def bucket_of_pass(
     state = import_of(bucket)
     if state.phase != "running":
         return IMPORT_FINISHED if state.phase == "finished" else NO_IMPORT
-    region = snapshot.get(Table.META, JOINED_REGION_NAME) or b""
-    return bucket if (state.pass_id, state.region) == (pass_id, region.decode()) else STALE_PASS
+    is_current = (state.pass_id, state.region) == (pass_id, importing_region(snapshot))
+    return bucket if is_current else STALE_PASS
+
+
+def importing_region(snapshot: Snapshot) -> str:
+    """Returns the region of a pass that runs in this store, or an empty string without regions.
+
+    A restored region has no name until it rejoins, but its import must already be mergeable.
+    """
+    if joined := snapshot.get(Table.META, JOINED_REGION_NAME):
+        return joined.decode()
+    is_restored = stream_note(snapshot, REJOIN_STREAM, REJOIN_DEADLINE) is not None
+    return "restored" if is_restored and cluster_version(snapshot) >= ADMISSION_VERSION else ""
 
 
 def ownership_refusal(bucket: BucketInfo, key: str, version: ObjectMetadata) -> Rejected | None:

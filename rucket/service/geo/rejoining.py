@@ -26,7 +26,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteObject, NoteStream, StreamNote
-from rucket.state.rows import REJOIN_STREAM
+from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note
 
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 JOINED_AS: Final = "restoring"
 """The region name of a store while a backup is being restored into it."""
 
-_DEADLINE_KEY: Final = b"deadline"
 _REGION_KEY: Final = b"region"
 _STANDALONE_KEY: Final = b"standalone"
 _REJOIN_MS: Final = 24 * 60 * 60 * 1000
@@ -53,7 +52,7 @@ def stored_region_name(snapshot: Snapshot) -> str:
 
 def is_restored_region(snapshot: Snapshot) -> bool:
     """Returns whether this store was restored from a backup with signs of replication."""
-    return _note(snapshot, _DEADLINE_KEY) is not None
+    return _note(snapshot, REJOIN_DEADLINE) is not None
 
 
 def records_changes(snapshot: Snapshot) -> bool:
@@ -73,7 +72,7 @@ def may_have_unrecorded_changes(snapshot: Snapshot) -> bool:
 
 def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
     """Returns whether a region's backup was restored recently, and the region has not rejoined."""
-    deadline = _note(snapshot, _DEADLINE_KEY)
+    deadline = _note(snapshot, REJOIN_DEADLINE)
     is_recent = deadline is not None and now_ms < int.from_bytes(deadline)
     return is_recent and not joined_region_name(snapshot)
 
@@ -93,7 +92,9 @@ async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
     name = await context.tasks.run_blocking(backup.read, _backed_up_region)
     version, notes = context.index.read(cluster_version), []
     if name is not None and version >= EXPIRATIONS_VERSION:
-        notes.append(StreamNote(_DEADLINE_KEY, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8)))
+        notes.append(
+            StreamNote(REJOIN_DEADLINE, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8))
+        )
     if version >= ADMISSION_VERSION:
         key = _STANDALONE_KEY if name is None else _REGION_KEY
         notes.append(StreamNote(key, (name or "").encode()))

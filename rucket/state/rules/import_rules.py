@@ -26,6 +26,7 @@ from rucket.state.import_access import (
     IMPORT_FINISHED,
     NO_IMPORT,
     bucket_of_pass,
+    importing_region,
     ownership_refusal,
 )
 from rucket.state.object_lock import lock_clock_ms
@@ -34,7 +35,6 @@ from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, quota_refusal
 from rucket.state.references import acquire, may_be_referenced
 from rucket.state.rows import find_bucket, find_statistics, find_upload
-from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.bucket_rules import put_configuration
 from rucket.state.rules.multipart_rules import abort_upload
 from rucket.state.rules.object_rules import change_attributes, no_such_bucket
@@ -100,7 +100,7 @@ def _next_state(
         case "begin", _:
             if old.phase != "running":
                 old = ImportState("running", command.source, started_ms=physical_ms_of(hlc))
-            region, count = joined_region_name(snapshot), old.pass_count + 1
+            region, count = importing_region(snapshot), old.pass_count + 1
             return replace(old, pass_id=command.pass_id, pass_count=count, region=region)
         case "abandon", "running":
             return replace(old, phase="abandoned")

@@ -6,6 +6,8 @@ import pytest
 
 from rucket.model.configurations import POLICY
 from rucket.model.errors import InvalidRequest
+from rucket.model.imported_ids import written_hlc
+from rucket.model.imports import RemoveVersion
 from rucket.model.records import AccessKey, Content, User
 from rucket.ports.index import Table
 from rucket.service.admin.bucket_administration import transfer_bucket
@@ -19,9 +21,11 @@ from rucket.state.expirations import rules_digest
 from rucket.state.object_versions import name_of
 from rucket.state.revisions import revision_of
 from rucket.state.rows import find_access_key, find_bucket, find_object, find_user
+from tests.support.object_import import version
 from tests.unit.fakes import SETTINGS
 from tests.unit.service.replicating_sites import Sites
 from tests.unit.state.applied_log import OWNER_ID, metadata
+from tests.unit.wire.s3.extensions.imports.destination import Destination
 
 
 async def fill(site):
@@ -174,3 +178,20 @@ async def test_a_setting_from_an_old_backup_loses_to_a_later_change():
 
     assert POLICY not in bucket_of(site).configurations
     assert POLICY not in bucket_of(us).configurations
+
+
+async def test_an_import_before_the_rejoin_records_its_time_and_its_removals():
+    sites = Sites()
+    home = await sites.add("us-east-1")
+    await (await Destination(home.gateway).create()).apply(version("removed", "1"))
+    site = await restore(sites, home)
+    restored_hlc = sites.clock.now_ms << 16
+    bucket = Destination(site.gateway)
+    await bucket.control("begin")
+    await bucket.apply(RemoveVersion("removed", "1"), version("added", "2"))
+    await rejoin(site, home)
+
+    assert await Destination(home.gateway).ids() == await bucket.ids()
+    bucket_id = find_bucket(home.index, "data").bucket_id
+    assert not find_object(home.index, bucket_id, "removed")
+    assert written_hlc(find_object(home.index, bucket_id, "added")) > restored_hlc

@@ -17,8 +17,10 @@ import threading
 import time
 from collections import deque
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
+
+from typing_extensions import override
 
 from rucket.net.client_tls import create_client_context
 from rucket.net.metadata_addresses import is_metadata_address
@@ -40,7 +42,7 @@ IDLE_S_MAX: Final = 5.0
 close idle connections.
 """
 
-_IDLE_CONNECTIONS_MAX: Final = 32
+_IDLE_CONNECTIONS_MAX: Final = 96
 _HEADERS_MAX: Final = 4096
 _TLS_RECORD_BYTES: Final = 16 * 1024
 _PORTS: Final = {"http": http.client.HTTP_PORT, "https": http.client.HTTPS_PORT}
@@ -68,6 +70,19 @@ class Connection(http.client.HTTPConnection):
 
     auto_open = 0
     idle_since_s = 0.0
+
+    @override
+    def send(self, data: Any) -> None:
+        """Sends data, and times out only if the upload makes no progress.
+
+        The library calls `socket.sendall`, whose timeout limits the duration of the whole call.
+        """
+        if self.sock is None or not isinstance(data, bytes | bytearray | memoryview):
+            super().send(data)
+            return
+        unsent = memoryview(data)
+        while unsent:
+            unsent = unsent[self.sock.send(unsent) :]
 
     def send_request(
         self,

@@ -171,10 +171,13 @@ class Fetch(_Message, frozen=True, tag=15):
 
     Attributes:
         hlc: The timestamp of that command, which lets the leader detect a divergent history.
+        size_bytes_max: The preferred size of the response. Earlier releases send 0 and ignore this
+            field, and 0 leaves the choice to the sender.
     """
 
     after: int
     hlc: int
+    size_bytes_max: int = 0
 
 
 class Fetched(_Message, frozen=True, tag=16):
@@ -195,10 +198,11 @@ class Fetched(_Message, frozen=True, tag=16):
 
 
 class FetchCheckpoint(_Message, frozen=True, tag=18):
-    """Requests a chunk of a checkpoint."""
+    """Requests a chunk of a checkpoint. `size_bytes_max` has the same meaning as in `Fetch`."""
 
     position: int
     offset: int
+    size_bytes_max: int = 0
 
 
 class CheckpointPiece(_Message, frozen=True, tag=19):

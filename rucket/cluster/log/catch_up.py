@@ -46,6 +46,9 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 _RESPONSE_S_MAX: Final = 10.0
+_FAST_RESPONSE_S: Final = 0.5
+_SLOW_RESPONSE_S: Final = 2.0
+_CHUNK_SIZE_BYTES_MIN: Final = 16 * 1024
 CHUNK_SIZE_BYTES: Final = 2 * 1024 * 1024
 
 BACKFILL_ADVICE: Final = (
@@ -112,6 +115,7 @@ class CatchUp:
         self._disk, self._paths = disk, paths
         self._tasks, self._clock = tasks, clock
         self._requested_s = 0.0  # The send time of the unanswered request, or 0.
+        self._chunk_size_bytes = CHUNK_SIZE_BYTES
         self._fetched: tuple[str, Fetched] | None = None
         self._chunk: tuple[str, CheckpointPiece] | None = None
         self._snapshot: IncomingSnapshot | None = None
@@ -123,6 +127,7 @@ class CatchUp:
         """Requests the next commands from a node, unless a recent request is still in flight."""
         now_s = self._clock.monotonic_s()
         if now_s - self._requested_s > _RESPONSE_S_MAX:
+            self._resize_chunks(is_answered=False)
             self._requested_s = now_s
             self._request_more(name)
 
@@ -134,10 +139,13 @@ class CatchUp:
 
     def connection_lost(self) -> None:
         """Abandons the request in flight, because the response may never arrive."""
+        self._resize_chunks(is_answered=False)
         self._requested_s = 0.0
 
     def on_response(self, name: str, message: Fetched | CheckpointPiece) -> None:
         """Stores a response so that the next step can process it."""
+        is_referral = isinstance(message, Fetched) and not message.commands
+        self._resize_chunks(is_answered=True, is_data=not is_referral)
         if isinstance(message, Fetched):
             self._fetched = name, message
         else:
@@ -159,8 +167,29 @@ class CatchUp:
             await self._handle_chunk(*chunk)
         return reached
 
+    def _resize_chunks(self, *, is_answered: bool, is_data: bool = False) -> None:
+        """Adapts the size of responses to the time that the request in flight has taken.
+
+        A large response on a slow link delays the handshakes behind it until the connection is
+        closed. Such a response would never arrive, however often it was requested.
+        """
+        if not self._requested_s:
+            return
+        elapsed_s = self._clock.monotonic_s() - self._requested_s
+        size_bytes = self._chunk_size_bytes
+        if elapsed_s > _SLOW_RESPONSE_S:
+            size_bytes //= 2 if is_answered else 4
+        elif is_data and elapsed_s < _FAST_RESPONSE_S:
+            size_bytes *= 2
+        self._chunk_size_bytes = min(CHUNK_SIZE_BYTES, max(_CHUNK_SIZE_BYTES_MIN, size_bytes))
+
     def _request_more(self, name: str) -> None:
-        self._host.send(name, Fetch(self._commands.last, self._commands.last_hlc))
+        commands = self._commands
+        self._host.send(name, Fetch(commands.last, commands.last_hlc, self._chunk_size_bytes))
+
+    def _request_chunk(self, name: str, snapshot: IncomingSnapshot) -> None:
+        request = FetchCheckpoint(snapshot.position, snapshot.offset, self._chunk_size_bytes)
+        self._host.send(name, request)
 
     async def _handle_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
         if fetched.checkpoint:
@@ -206,7 +235,7 @@ class CatchUp:
                 "this node is too far behind to catch up from another node's log, so it is "
                 "fetching a full checkpoint"
             )
-        self._host.send(name, FetchCheckpoint(self._snapshot.position, self._snapshot.offset))
+        self._request_chunk(name, self._snapshot)
 
     async def _handle_chunk(self, name: str, chunk: CheckpointPiece) -> None:
         snapshot = self._snapshot
@@ -241,7 +270,7 @@ class CatchUp:
                 "this node has downloaded a checkpoint from the cluster (log position "
                 f"{chunk.position}), and is restarting to install it"
             )
-        self._host.send(name, FetchCheckpoint(snapshot.position, snapshot.offset))
+        self._request_chunk(name, snapshot)
 
     # --- Serving side
     async def serve_fetch(self, name: str, request: Fetch) -> None:
@@ -335,7 +364,8 @@ def _read_chunk(
         )
     if request.after == last:
         return []
-    return tail.read(request.after, last, CHUNK_SIZE_BYTES)
+    size_bytes = min(request.size_bytes_max or CHUNK_SIZE_BYTES, CHUNK_SIZE_BYTES)
+    return tail.read(request.after, last, size_bytes)
 
 
 def _fetched(request: Fetch, entries: list[LogEntry], raft_log: RaftLog, applied: int) -> Fetched:

@@ -81,7 +81,8 @@ def read_checkpoint_chunk(disk: Disk, directory: str, request: FetchCheckpoint) 
     for checkpoint in list_checkpoints(disk, directory):
         if checkpoint.position == request.position:
             with suppress(FileNotFoundError), closing(disk.open(checkpoint.path)) as file:
-                data = file.read_at(request.offset, _CHUNK_SIZE_BYTES)
+                chunk_bytes = min(request.size_bytes_max or _CHUNK_SIZE_BYTES, _CHUNK_SIZE_BYTES)
+                data = file.read_at(request.offset, chunk_bytes)
                 size_bytes = checkpoint.size_bytes
                 return CheckpointPiece(request.position, request.offset, size_bytes, data)
     return CheckpointPiece(request.position, request.offset, 0, b"")

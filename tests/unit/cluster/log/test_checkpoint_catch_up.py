@@ -1,12 +1,13 @@
 """A node whose log starts at a checkpoint can backfill another node."""
 
+import os
 from contextlib import closing
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.consensus.messages import Fetch, FetchCheckpoint
+from rucket.cluster.consensus.messages import Fetch, FetchCheckpoint, encode_envelope
 from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.catch_up import CatchUp
 from rucket.cluster.log.snapshot_install import (
@@ -16,6 +17,7 @@ from rucket.cluster.log.snapshot_install import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.checkpoints import CheckpointJob
+from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.retention import CheckpointManager
@@ -31,6 +33,7 @@ class Node:
     def __init__(self, root, tasks, index):
         self.paths = SnapshotPaths(*(str(root / name) for name in ("seed", "checkpoints", "wal")))
         self.index, self.sent, clock = index, [], FakeClock()
+        self.clock = clock
         self.catch_up = CatchUp(self, self, DISK, self.paths, tasks, clock)
         self.checkpoints = CheckpointManager(DISK, self.paths.checkpoints, index)
         self.job = CheckpointJob(
@@ -136,3 +139,38 @@ async def test_a_damaged_checkpoint_is_replaced(nodes):
 
     assert await source.job.step() == 1
     assert await second.fetch_from(source)
+
+
+async def test_a_checkpoint_arrives_over_a_link_that_is_too_slow_for_large_chunks(nodes):
+    source, second, _ = nodes
+    with source.index.transaction() as transaction:
+        for number in range(100):
+            transaction.put(Table.META, b"filler%d" % number, os.urandom(10_000))
+    source.checkpoints.take()
+    bytes_per_s, is_fetched = 20_000, False
+
+    for _ in range(100):
+        second.clock.now_ms += 100
+        second.catch_up.request("source")
+        if not second.sent:
+            second.clock.now_ms += 10_000
+            continue
+        request = second.sent.pop()
+        if isinstance(request, Fetch):
+            await source.catch_up.serve_fetch("new", request)
+        else:
+            await source.catch_up.serve_checkpoint_chunk("new", request)
+        response = source.sent.pop()
+        transfer_s = len(encode_envelope((1, response))) / bytes_per_s
+        second.clock.now_ms += int(1000 * min(transfer_s, 10))
+        if transfer_s > 10:  # The sender's probe is not answered, so it closes the connection.
+            second.catch_up.connection_lost()
+            continue
+        second.catch_up.on_response("source", response)
+        try:
+            await second.catch_up.step()
+        except SnapshotFetchedError:
+            is_fetched = True
+            break
+
+    assert is_fetched

@@ -130,6 +130,10 @@ class ChangeQueue(Generic[M]):
         """Returns the mark of the oldest unfinished change, or `default` if there is none."""
         return self._order.oldest_mark(default)
 
+    def bucket_marks(self) -> dict[str, M]:
+        """Returns the mark of each bucket's oldest unfinished object change."""
+        return self._order.oldest_marks()
+
     def abandon(self) -> None:
         """Starts no more requests, and ignores the results of those in flight."""
         self._is_stopped = True

@@ -91,6 +91,11 @@ class Retries:
         self._skipped, self._page, self.owed_sync = [], [], None
         self._measured_at_s = -math.inf
 
+    @property
+    def has_unrecorded(self) -> bool:
+        """Whether any skipped version is not stored as pending yet."""
+        return bool(self._skipped)
+
     def skip(self, version: PendingVersion) -> None:
         """Adds an undelivered version. Call `record` before storing progress that passes it."""
         self._skipped.append(version)

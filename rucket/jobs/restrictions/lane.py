@@ -39,9 +39,11 @@ from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.jobs.region_ports import StreamPorts
     from rucket.jobs.restrictions.outbox import Origin
-    from rucket.model.grant_order import GrantOrder
+    from rucket.model.grant_order import DeliveryProgress, GrantOrder
     from rucket.model.holds import Hold
     from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
@@ -52,6 +54,8 @@ PROGRESS_KEY: Final = b"restrictions"
 _CHANGES_PER_MESSAGE: Final = 200
 _POLL_S: Final = 0.05
 _RETRY_S: Final = 0.5
+_REPORT_S: Final = 1.0
+_URGENT_REPORT_S: Final = 0.1
 _REFRESH_S: Final = 5.0
 """The interval of handshakes, of unchanged reports, and of commits of the position."""
 
@@ -68,16 +72,20 @@ class RestrictionLane:
 
     Args:
         ports: Ports that the replication stream does not share.
+
+    Attributes:
+        stream_progress: Returns what the running stream has delivered, if it knows.
     """
 
     def __init__(self, ports: StreamPorts) -> None:
         self._ports = ports
         self._now_s = ports.gateway.clock.monotonic_s
+        self.stream_progress: Callable[[], DeliveryProgress | None] = lambda: None
         self._outbox: Outbox | None = None
         self._peer_version = 0
         self._reported: GrantOrder | None = None
         self._rescanned: tuple[int, int] | None = None
-        self._sent_number = 0
+        self._sent_number = self._needed_hlc = 0
         self._holds: list[Hold] = []
         self._listed_at_s = -math.inf
         self._handshake_at_s = self._sent_at_s = self._saved_at_s = self._retry_at_s = -math.inf
@@ -131,7 +139,7 @@ class RestrictionLane:
             self._outbox = self._ports.gateway.index.read(self._load)
         if (outbox := self._outbox) is None:
             return _POLL_S
-        found = await self._ports.tasks.run_blocking(self._read, outbox)
+        found = await self._ports.tasks.run_blocking(self._read, outbox, self.stream_progress())
         has_read, report, local_version = found
         if report is None:
             self.reset()
@@ -160,9 +168,14 @@ class RestrictionLane:
         progress = LaneProgress(position, position.hlc)
         return Outbox(ports.index, ports.log, LaneProgress.decode(note) if note else progress)
 
-    def _read(self, outbox: Outbox) -> tuple[bool, GrantOrder | None, int]:
+    def _read(
+        self, outbox: Outbox, recent: DeliveryProgress | None
+    ) -> tuple[bool, GrantOrder | None, int]:
+        if recent is not None:
+            # Storing a report adds a progress record, which must not cause another report.
+            recent = msgspec.structs.replace(recent, hlc=min(recent.hlc, outbox.moved_hlc))
         with self._ports.index.snapshot() as snapshot:
-            report = delivery_report(snapshot, self._ports.stream)
+            report = delivery_report(snapshot, self._ports.stream, recent)
             sync = catching_up_sync(snapshot, self._ports.stream)
             version = cluster_version(snapshot)
             if self._now_s() - self._listed_at_s >= _LIST_INTERVAL_S:
@@ -179,7 +192,7 @@ class RestrictionLane:
         ports, queued = self._ports, outbox.peek(_CHANGES_PER_MESSAGE)
         await self._refresh_handshake()
         holds_grants = min(local_version, self._peer_version) >= RESTRICTIONS_VERSION
-        has_news = report != self._reported or self._now_s() - self._sent_at_s > _REFRESH_S
+        has_news = self._now_s() - self._sent_at_s >= self._report_interval_s(report)
         if not queued and not (holds_grants and has_news):
             return False
         changes = [each for each in queued if self._is_supported(each)]
@@ -195,9 +208,19 @@ class RestrictionLane:
                 self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
                 return False
         self._reported, self._sent_at_s = report, self._now_s()
+        needed = (each.needs_hlc for each in queued.values() if each is not None)
+        self._needed_hlc = max([self._needed_hlc, *needed])
         unsent = set(changes[sent.change_count :])
         outbox.remove([each for each in queued if each not in unsent])
         return bool(queued)
+
+    def _report_interval_s(self, report: GrantOrder) -> float:
+        if self._reported is None:
+            return 0.0
+        if report.progress == self._reported.progress:
+            return _REFRESH_S
+        has_held = self._reported.progress.complete_hlc() < self._needed_hlc
+        return _URGENT_REPORT_S if has_held else _REPORT_S
 
     def _is_supported(self, change: Change) -> bool:
         is_entity = isinstance(change, EntityChange)

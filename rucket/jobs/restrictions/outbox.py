@@ -107,6 +107,7 @@ class Outbox:
     Attributes:
         position: The position up to which the log has been read.
         has_moved: Whether the log has had more than progress records since this was last cleared.
+        moved_hlc: The log has only progress records between this timestamp and `position`.
     """
 
     def __init__(self, index: IndexReader, log: LogReader, progress: LaneProgress) -> None:
@@ -114,6 +115,7 @@ class Outbox:
         self._log = log
         self.position = progress.position
         self.has_moved = False
+        self.moved_hlc = progress.position.hlc
         self._floor_hlc = progress.floor_hlc
         self._last_changes = dict(progress.last_changes)
         self._last_hlc = max([self._floor_hlc, *self._last_changes.values()])
@@ -170,7 +172,7 @@ class Outbox:
             self.rescan(self.position.hlc)
             self.position = StreamPosition(*self._index.read(applied_position))
             self._forget_until(self.position.hlc)
-            self.has_moved = True
+            self.has_moved, self.moved_hlc = True, self.position.hlc
             return True
         read_number = max(self._scanned_number, self.position.sequence_number)
         if found.applied - read_number > LAG_RECORDS_MAX:
@@ -182,7 +184,8 @@ class Outbox:
         if len(self._last_changes) > _BUCKETS_MAX:
             self._forget_until(sorted(self._last_changes.values())[-_BUCKETS_MAX // 2])
         self.position = found.position
-        self.has_moved |= found.needs_commit
+        if found.needs_commit:
+            self.has_moved, self.moved_hlc = True, found.position.hlc
         return found.has_records
 
     def _add(self, change: Change, hlc: int) -> None:

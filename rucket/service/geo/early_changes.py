@@ -107,31 +107,25 @@ def _stored_part(
         name for name in (RETENTION, LEGAL_HOLD) if name in stamps and stamps[name] not in cleared
     ]
     remote = without_lifting(remote, waiting)
-    sent = msgspec.structs.replace(sent, metadata=remote)
-    local, values, changed = found[0], dict[str, Any](), dict(change_timestamps(remote))
-    for name, hlc in change_timestamps(remote).items():
-        if hlc in cleared or lock_attribute_of(name) or _restricts(name, remote, local):
-            continue
-        if name == "acl":
-            # The timestamp lets the complete ACL replace this one when the stream delivers it.
-            values[name], changed[name] = encode_configuration(_common_acl(local, remote)), hlc - 1
-        else:
-            values[name] = getattr(local, name)
-            del changed[name]
-    return _with_attributes(sent, values, changed)
+    sent = msgspec.structs.replace(sent, metadata=remote, former_names=())
+    if "acl" not in stamps or stamps["acl"] in cleared:
+        return sent
+    common = _common_acl(found[0], remote)
+    if set(stored_acl(remote.acl, remote.owner_id).grants) <= set(common.grants):
+        return sent
+    # The timestamp lets the complete ACL replace this one when the stream delivers it.
+    changed = {**change_timestamps(remote), "acl": stamps["acl"] - 1}
+    return _with_attributes(sent, {"acl": encode_configuration(common)}, changed)
 
 
-def _restricts(name: str, remote: ObjectMetadata, local: ObjectMetadata | None) -> bool:
-    """Returns whether an attribute takes no protection from `local`, or from any unknown state."""
+def _restricts(name: str, metadata: ObjectMetadata) -> bool:
+    """Returns whether an attribute takes no protection away, whatever its earlier value was."""
     if name == "acl":
-        if local is None:
-            return _is_private(remote.acl, remote.owner_id)
-        granted = stored_acl(remote.acl, remote.owner_id).grants
-        return set(granted) <= set(_common_acl(local, remote).grants)
-    if name == "retention":
-        return remote.retention is not None and remote.retention.mode == COMPLIANCE
-    if name == "legal_hold":
-        return remote.legal_hold
+        return _is_private(metadata.acl, metadata.owner_id)
+    if name == RETENTION:
+        return metadata.retention is not None and metadata.retention.mode == COMPLIANCE
+    if name == LEGAL_HOLD:
+        return metadata.legal_hold
     return ATTRIBUTE_EFFECTS.get(name) is Effect.NONE
 
 
@@ -198,7 +192,7 @@ def _revoking_change(change: SentChange, is_cleared: Callable[[int], bool]) -> S
             for name, hlc in stamps.items():
                 # The history of a lock is sent together with the lock, or not at all.
                 subject = lock_attribute_of(name) or name
-                if is_cleared(stamps.get(subject, hlc)) or _restricts(subject, metadata, None):
+                if is_cleared(stamps.get(subject, hlc)) or _restricts(subject, metadata):
                     changed[name] = hlc
             return _with_attributes(change, {}, changed) if changed else None
         case _:

@@ -12,15 +12,18 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
+
 from rucket.model.errors import CommitUnknownError
 from rucket.model.key_messages import ObjectRef
 from rucket.model.region_messages import Result
 from rucket.service.geo.delivery import MERGED, deliver
+from rucket.service.geo.grant_order import order_of_global_write
 from rucket.service.geo.key_state import state_of
 from rucket.service.geo.peers import Peer, majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import VersionChange, changes_of
-from rucket.state.commands import ChangeObject, MergeVersion
+from rucket.state.commands import ChangeObject, MergeVersion, PutBucketConfiguration
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
@@ -88,7 +91,10 @@ class GlobalWrites:
         changes = changes_of(command, hlc) if is_global or is_for_home else ()
         if not changes:
             return
-        write = _Write(bucket, changes, await self._encode(changes))
+        encoded = await self._encode(changes)
+        if isinstance(command, PutBucketConfiguration) and len(self._peers) == 1:
+            encoded = self._with_order(encoded, hlc)
+        write = _Write(bucket, changes, encoded)
         if is_for_home and not await self._deliver_to_quorum(homes, 1, write, _ACCEPTED_BY_HOME):
             raise CommitUnknownError(
                 f"the home region {home_region} has not confirmed this Object Lock change"
@@ -96,6 +102,15 @@ class GlobalWrites:
         majority = majority_of(self._peers)
         if is_global and not await self._deliver_to_quorum(self._peers, majority, write, MERGED):
             raise CommitUnknownError("too few regions are reachable to form a majority")
+
+    def _with_order(self, encoded: OutgoingBatch, hlc: int) -> OutgoingBatch:
+        if not encoded.batch.buckets:
+            return encoded
+        with self._index.snapshot() as snapshot:
+            order = order_of_global_write(
+                snapshot, self._peers[0].name, encoded.batch.buckets[0], hlc
+            )
+        return encoded._replace(batch=msgspec.structs.replace(encoded.batch, order=order))
 
     async def _deliver_to_quorum(
         self, peers: Sequence[Peer], needed: int, write: _Write, results: frozenset[Result]

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.configurations import PLACEMENT
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress, GrantOrder
 from rucket.model.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import pending_versions
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.grants.held_grants import (
@@ -27,6 +28,7 @@ from rucket.state.grants.held_grants import (
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
 
 if TYPE_CHECKING:
+    from rucket.model.records import BucketState
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
@@ -45,18 +47,46 @@ def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:
     return sync if sync is not None and sync.since_hlc < max(sync.told_from_hlc, 1) else None
 
 
-def delivery_report(snapshot: Snapshot, stream: str) -> GrantOrder | None:
-    """Returns what a stream has delivered, or None if the stream has never reached its region."""
+def delivery_report(
+    snapshot: Snapshot, stream: str, recent: DeliveryProgress | None = None
+) -> GrantOrder | None:
+    """Returns what a stream has delivered, or None if the stream has never reached its region.
+
+    Args:
+        recent: The running stream's progress by bucket, taken before the snapshot. The stored
+            position stays behind a long transfer, even for other buckets.
+    """
     position = stream_position(snapshot, stream)
     if position is None:
         return None
     sync = catching_up_sync(snapshot, stream)
-    hlc = position.hlc if sync is None else min(position.hlc, sync.since_hlc)
+    recent = recent or DeliveryProgress(position.hlc)
+    hlc = max(recent.hlc, position.hlc)
+    hlc = hlc if sync is None else min(hlc, sync.since_hlc)
     pending = pending_versions(snapshot, stream, _PENDING_MAX)
     if len(pending) == _PENDING_MAX:
         hlc = min(hlc, max(0, pending[-1].version.hlc - 1))
-    unfinished = {each.bucket_name: each.version.hlc for each in reversed(pending)}
+    unfinished = dict(recent.unfinished)
+    for each in pending:
+        unfinished[each.bucket_name] = min(
+            each.version.hlc, unfinished.get(each.bucket_name, hlc + 1)
+        )
     return GrantOrder(position.sequence_number, DeliveryProgress(hlc, unfinished))
+
+
+def order_of_global_write(
+    snapshot: Snapshot, peer: str, state: BucketState, hlc: int
+) -> GrantOrder | None:
+    """Lets a grant on a ``Global`` bucket take effect in the only other region before it returns.
+
+    That region has confirmed every write since the bucket became ``Global``.
+    """
+    report = delivery_report(snapshot, STREAM_PREFIX + peer)
+    if report is None or state.removed or cluster_version(snapshot) < RESTRICTIONS_VERSION:
+        return None
+    prerequisites = {hlc: state.changed.get(PLACEMENT, hlc)}
+    progress = msgspec.structs.replace(report.progress, prerequisites=prerequisites)
+    return msgspec.structs.replace(report, progress=progress)
 
 
 async def record_progress(context: ServiceContext, region: str, order: GrantOrder) -> bool:

@@ -5,7 +5,8 @@ not overtake:
 
     Change                               Waits for these earlier changes
     A new version                        Deletions and updates of its key
-    An ACL, tags, a lock or a rename     All changes to its keys
+    Tags or a rename                     All changes to its keys
+    An ACL or a lock                     All changes in its bucket (restrictions take the lane)
     A deletion or delete marker          All changes to its key, and all versions in any bucket
     A bucket or its settings             All changes to its objects
     A user, access key or other entity   All changes
@@ -27,7 +28,9 @@ from itertools import islice
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from rucket.service.geo.outgoing import size_of
+from rucket.state.causality import change_timestamps
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange, find_changed_versions
+from rucket.state.grants.effects import ATTRIBUTE_EFFECTS, Effect
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,6 +59,7 @@ class Planned(NamedTuple):
     Attributes:
         keys: The bucket name and key of the object, followed by those of its former names.
         size_bytes: The stored size of a version's data.
+        may_grant: Whether an update may widen an ACL or release a lock.
     """
 
     change: Change
@@ -63,6 +67,7 @@ class Planned(NamedTuple):
     bucket_name: str = ""
     keys: tuple[_Key, ...] = ()
     size_bytes: int = 0
+    may_grant: bool = False
 
 
 def plan(snapshot: Snapshot, changes: Sequence[Change]) -> list[Planned]:
@@ -84,7 +89,14 @@ def _plan(snapshot: Snapshot, change: Change) -> Planned | None:
     kind = Kind.UPDATE if change.changed_hlc or change.former_names else Kind.NEW_VERSION
     if any(metadata.is_delete_marker for metadata, _ in versions):
         kind = Kind.DELETION
-    return Planned(change, kind, name, tuple(keys), sum(size_of(each) for _, each in versions))
+    may_grant = any(
+        hlc == change.changed_hlc
+        and ATTRIBUTE_EFFECTS.get(attribute, Effect.NONE) is not Effect.NONE
+        for metadata, _ in versions
+        for attribute, hlc in change_timestamps(metadata).items()
+    )
+    size_bytes = sum(size_of(each) for _, each in versions)
+    return Planned(change, kind, name, tuple(keys), size_bytes, may_grant)
 
 
 @dataclass(slots=True, eq=False)
@@ -148,6 +160,14 @@ class SendOrder(Generic[M]):
     def oldest_mark(self, default: M) -> M:
         """Returns the mark of the oldest unfinished change, or `default` if all are finished."""
         return next(iter(self._entries)).mark if self._entries else default
+
+    def oldest_marks(self) -> dict[str, M]:
+        """Returns the mark of each bucket's oldest unfinished object change."""
+        return {
+            each.planned.bucket_name: each.mark
+            for each in reversed(self._entries)
+            if each.planned.keys
+        }
 
     @property
     def has_postponed(self) -> bool:
@@ -242,6 +262,8 @@ def _waits(entry: Entry[M], before: _Earlier, in_sequence: _Earlier) -> bool:
         return has_objects or before.has_identity or name in before.buckets
     if any(each.has_identity or name in each.buckets for each in both):
         return True
+    if planned.may_grant:
+        return name in before.object_buckets
     if planned.kind is not Kind.NEW_VERSION:
         return not before.keys.isdisjoint(planned.keys)
     is_blocked = any(planned.keys[0] in each.ordered_keys for each in both)

@@ -85,7 +85,7 @@ class Region:
 
 
 class Link:
-    """One direction between two regions. It is the lane's peer and log reader."""
+    """One direction between two regions. It is the lane's peer, log reader and task runner."""
 
     def __init__(self, sender, receiver):
         self.sender, self.receiver, self.name = sender, receiver, receiver.name
@@ -122,6 +122,9 @@ class Link:
     async def run_blocking(self, work, *arguments):
         result = work(*arguments)
         return await result if asyncio.iscoroutine(result) else result
+
+    def __getattr__(self, name):
+        return getattr(self.sender.site.gateway.tasks, name)
 
     def read(self, after, last, _size_bytes_max):
         if after + 1 < self._first:

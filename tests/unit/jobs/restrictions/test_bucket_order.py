@@ -3,19 +3,25 @@
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from rucket.jobs.restrictions import outbox
 from rucket.model import configurations as documents
-from rucket.model.configurations import PublicAccessBlock, encode_configuration
-from rucket.model.grant_order import EARLIER_ACCESS
+from rucket.model.configurations import BucketPlacement, PublicAccessBlock, encode_configuration
+from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress
+from rucket.model.imported_ids import IMPORTED
 from rucket.model.records import Retention
 from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import Requester
 from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.global_writes import GlobalWrites
+from rucket.service.geo.peers import Peer
 from rucket.service.geo.pending import pending_note
+from rucket.service.geo.region_commits import RegionCommits
+from rucket.service.geo.send_order import Entry, SendOrder, plan
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY
-from rucket.state.changes import BucketChange, VersionChange
+from rucket.state.changes import BucketChange, VersionChange, changes_of
 from rucket.state.commands import DeleteBucket, EndStream, StreamNote
 from rucket.state.grants.held_grants import held_grants
 from rucket.state.grants.holding import EARLIER_STATES_MAX
@@ -311,9 +317,74 @@ async def test_a_lane_that_is_far_behind_finds_a_revocation_in_the_index(sites, 
     assert not us.allows("secret")
 
 
+async def test_an_imported_version_takes_a_restriction(sites):
+    eu, us, link = await pair(sites)
+    await eu.put("backlog")
+    await eu.change("secret", legal_hold=True)
+    link.is_cut = True
+    await link.run_lane()
+    batch = eu.site.batch_of([VersionChange(1, "bucket", "secret", name_of(eu.version("secret")))])
+    batch.changes[0].metadata.history.changed[IMPORTED] = 1
+    link.is_cut = False
+    await link.send_changes(structs.replace(batch, order=link.batches[-1].order))
+    assert us.version("secret").legal_hold
+
+
+async def test_a_grant_follows_the_progress_of_its_own_bucket(sites):
+    eu, us, link = await pair(sites)
+    await eu.delete("secret")
+    deleted_hlc = applied_position(eu.site.index)[1]
+    await eu.configure(POLICY, public(""))
+    for unfinished in ("bucket", "other"):
+        progress = DeliveryProgress(deleted_hlc, {unfinished: deleted_hlc})
+        link.lane.stream_progress = lambda progress=progress: progress
+        await link.run_lane()
+        assert us.allows("secret") == (unfinished == "other")
+
+
+@pytest.mark.parametrize("change", [{"legal_hold": False}, {"acl": b""}, {"tags": {}}])
+async def test_the_stream_sends_an_acl_or_lock_after_the_earlier_changes_in_its_bucket(
+    sites, change
+):
+    eu, _, _ = await pair(sites)
+    await eu.put("backlog")
+    await eu.change("secret", **change)
+    changes = [each for entry in eu.site._log.effective[-2:] for each in changes_of(*entry)]
+    order = SendOrder()
+    for planned in plan(eu.site.index, changes):
+        order.add(Entry(planned, None, sends_data=True))
+    versions, updates = order.release()
+    assert len(updates) == ("tags" in change)
+    order.finish(versions[0])
+    assert len(updates + order.release()[1]) == 1
+
+
+async def test_a_grant_on_a_global_bucket_works_in_both_regions_when_it_returns(sites):
+    eu, us, link = await pair(sites)
+    await eu.configure(
+        documents.PLACEMENT, encode_configuration(BucketPlacement(consistency="Global"))
+    )
+    await deliver_all(eu, us)
+    site = eu.site
+    peers = [Peer(link, link, link, link)]
+    writes = GlobalWrites(
+        site.index, site._outgoing, peers, site.gateway.tasks, site.gateway.settings
+    )
+    site.gateway = replace(site.gateway, commits=RegionCommits(site._log, "eu", writes))
+    await eu.put("page")
+    await eu.configure(POLICY, public(""))
+    assert us.allows("page")
+
+
 async def test_idle_lanes_commit_nothing(sites):
     eu, us, link = await pair(sites)
-    await link.run_lane()
+    links = link, us.links["eu"]
+    for each in links:
+        index = each.sender.site.index
+        each.lane.stream_progress = lambda index=index: DeliveryProgress(applied_position(index)[1])
+    for each in links * 3:
+        await each.run_lane(10)
     before = [applied_position(each.site.index) for each in (eu, us)]
-    await link.run_lane()
+    for each in links * 3:
+        await each.run_lane(10)
     assert [applied_position(each.site.index) for each in (eu, us)] == before

@@ -32,6 +32,7 @@ from rucket.model.errors import (
 from rucket.net.http_client import HttpClient
 from rucket.net.http_peer import PooledPeer
 from rucket.ports.index import Table
+from rucket.ports.transfer_window import TransferWindow
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
@@ -178,8 +179,9 @@ async def back_up_cluster(
                 "" if settings.auth.sealing_key is not None else sealing_key.hex(),
             )
             throttle = Throttle(context.clock, host.threads, settings.backup.max_bytes_per_s)
+            window = TransferWindow(tasks, context.clock)
             backup, problems = await create_cluster_backup(
-                BackupPorts(target, tasks, context.blobs, throttle.wait_s),
+                BackupPorts(target, tasks, context.blobs, throttle.wait_s, window),
                 initial_backup,
                 lambda: read_checkpoint(disk, checkpoint.path),
                 skip_damaged=skip_damaged,

@@ -20,6 +20,7 @@ from rucket.daemon.wiring.index_readers import host_of
 from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.store.backups.creation import THREAD_COUNT
 from rucket.store.backups.manifest import COMPLETE, UNFINISHED
 
 if TYPE_CHECKING:
@@ -56,16 +57,17 @@ def create_backup(
     async def run() -> BackupResult:
         async with access_store(settings) as (store_settings, gateway):
             data_dir = store_settings.storage.data_dir
-            return await back_up_cluster(
-                store_settings,
-                gateway,
-                gateway.tasks,
-                open_target(store_settings.backup, _absolute(location), gateway.tasks, data_dir),
-                store_settings.backup.keep if keep is None else keep,
-                skip_damaged=skip_damaged or store_settings.backup.skip_damaged,
-                trusts_target=trusts_target,
-                host=host_of(store_settings),
-            )
+            with closing(AsyncioTasks(THREAD_COUNT)) as tasks:
+                return await back_up_cluster(
+                    store_settings,
+                    gateway,
+                    tasks,
+                    open_target(store_settings.backup, _absolute(location), tasks, data_dir),
+                    store_settings.backup.keep if keep is None else keep,
+                    skip_damaged=skip_damaged or store_settings.backup.skip_damaged,
+                    trusts_target=trusts_target,
+                    host=host_of(store_settings),
+                )
 
     return asyncio.run(run())
 

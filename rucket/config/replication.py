@@ -104,13 +104,14 @@ class ReplicationSettings(Section):
     Attributes:
         targets: remote servers that buckets may replicate to.
         max_bytes_per_s: maximum combined transfer rate to all targets. 0 means no limit.
-        objects_at_once: number of objects sent to each target concurrently.
-        timeout_s: timeout for connecting to a target and for each response.
+        objects_at_once: maximum number of objects sent to each target concurrently. Above 8, the
+            number grows only while transfers are fast.
+        timeout_s: timeout for connecting to a target, and for a request that makes no progress.
     """
 
     targets: tuple[ReplicationTargetSettings, ...] = ()
     max_bytes_per_s: int = Field(default=0, ge=0, le=1 << 40)
-    objects_at_once: int = Field(default=8, ge=1, le=64)
+    objects_at_once: int = Field(default=64, ge=1, le=64)
     timeout_s: float = Field(default=60.0, gt=0, le=3600)
 
     @model_validator(mode="after")

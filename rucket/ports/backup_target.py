@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from contextlib import AbstractContextManager
 
     from rucket.ports.disk import Buffer
 
 BLOBS: Final = "blobs"
 """The folder for blob files. Its subfolders are named with two hexadecimal digits."""
+
+T = TypeVar("T")
 
 
 class ListedFile(NamedTuple):
@@ -74,6 +76,13 @@ class BackupTarget(Protocol):
 
     def list_blob_files(self) -> Iterator[ListedFile]:
         """Streams all files under `BLOBS`. Raises the same errors as `list_names`."""
+        ...
+
+    def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
+        """Calls `work` for each item. A remote target runs up to `concurrency` calls at once.
+
+        After a failure, no further calls start. The error is raised once the running calls finish.
+        """
         ...
 
     def remove(self, name: str) -> None:

@@ -6,14 +6,16 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.bucket_replication.follower import Follower, replication_job, unknown_targets_job
-from rucket.jobs.bucket_replication.large_objects import LARGE_SIZE_BYTES_MIN, LargeObjects
+from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.observe.replication_metrics import ReplicationMetrics
+from rucket.ports.transfer_window import TRANSFERS_MAX
+from rucket.service.bucket_replication.targets import LARGE_SIZE_BYTES_MIN
 from rucket.wire.s3_client.peer import S3Peer
-from rucket.wire.s3_client.replication_target import RemoteTarget
+from rucket.wire.s3_client.replication_target import PARTS_AT_ONCE, RemoteTarget
 from rucket.wire.sigv4.signer import SigningCredentials
 
 if TYPE_CHECKING:
@@ -46,7 +48,7 @@ def build_replication(
         large_count = 0 if target is None else LARGE_OBJECT_CONCURRENCY
         tails = resources.open_log(), resources.open_log()
         # Each target has a dedicated thread pool, because a target may be slow.
-        thread_count = 1 if target is None else replication.objects_at_once + large_count + 1
+        thread_count = 1 if target is None else TRANSFERS_MAX + large_count * PARTS_AT_ONCE + 1
         peer = None if target is None else resources.connect_replication_target(target)
         tasks = resources.create_tasks(thread_count, is_traced=True)
         destination: ReplicaTarget = LocalTarget(context)

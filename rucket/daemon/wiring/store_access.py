@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.service.context import ServiceContext
 
-_THREAD_COUNT: Final = 10
+_THREAD_COUNT: Final = 66
+"""Backups and restores need many concurrent requests to fill a distant link."""
 
 
 @asynccontextmanager

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
     from rucket.service.bucket_replication.notes import PendingComparison
 
-LARGE_SIZE_BYTES_MIN: Final = 64 * 1024**2
 _NOTES_MAX: Final = 1000
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.errors import OperatingError
 
@@ -12,6 +12,9 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.model.replication import DestinationBucket, ReplicationRule
+
+LARGE_SIZE_BYTES_MIN: Final = 64 * 1024**2
+"""Objects of this size are sent to a remote server separately from smaller objects."""
 
 
 class TargetUnavailableError(OperatingError):

@@ -33,6 +33,7 @@ from rucket.model.region_messages import (
 )
 from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
+from rucket.ports.transfer_window import TransferWindow
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges, upload_name
@@ -73,9 +74,9 @@ STREAM: Final = "restore"
 _PROGRESS_KEY: Final = b"progress"
 _REFUSED: Final = frozenset({Result.WANTED, Result.NOT_NOW, Result.CLASHES})
 _SETTLED: Final = frozenset({Result.TAKEN, Result.GONE})
-_SMALL_CONCURRENCY: Final = 10
-_LARGE_CONCURRENCY: Final = 3
-_PIECE_CONCURRENCY: Final = 3
+_SMALL_CONCURRENCY: Final = 48
+_LARGE_CONCURRENCY: Final = 12
+_PIECE_CONCURRENCY: Final = 12
 _AHEAD_MS_MAX: Final = 60_000
 _PAUSE_S: Final = 0.05
 _VERSION_WAIT_S: Final = 10.0
@@ -147,6 +148,7 @@ class Restore:
         self._context = context
         self._source = source
         self._progress = progress
+        self._window = TransferWindow(context.tasks, context.clock)
         self._incoming = IncomingChanges(context)
         self._changes = OutgoingChanges(
             "", source.index, source.blobs, context.encryption, source.sealing_key
@@ -294,7 +296,8 @@ class Restore:
         if content is None or not isinstance(sent, SentVersion):
             return sent
         try:
-            data = await self._context.tasks.run_blocking(self._changes.read, content)
+            async with self._window.transfer(sent.metadata.size_bytes):
+                data = await self._context.tasks.run_blocking(self._changes.read, content)
         except CorruptionError as error:
             self._record_skipped(outgoing.as_pending(index, str(error)))
             return None
@@ -325,8 +328,9 @@ class Restore:
 
         async def restore_piece(numbered: tuple[int, Piece]) -> None:
             number, piece = numbered
-            data = await context.tasks.run_blocking(self._changes.read_range, *piece)
-            await store_piece(context, name, state.upload_id, number, data)
+            async with self._window.transfer(piece.size_bytes):
+                data = await context.tasks.run_blocking(self._changes.read_range, *piece)
+                await store_piece(context, name, state.upload_id, number, data)
 
         try:
             await for_each_concurrently(context.tasks, missing, restore_piece, _PIECE_CONCURRENCY)

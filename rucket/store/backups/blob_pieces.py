@@ -26,7 +26,6 @@ from rucket.ports.backup_target import BLOBS
 
 if TYPE_CHECKING:
     from rucket.ports.backup_target import BackupTarget
-    from rucket.ports.blobs import BlobReader
 
 PIECE_SIZE_BYTES: Final = 4 * 1024 * 1024
 PIECE_FORMAT_VERSION: Final = 1
@@ -118,19 +117,18 @@ def probe_blob(target: BackupTarget, blob_id: BlobId, listed_count: int = 0) -> 
     return count
 
 
-def put_blob(target: BackupTarget, blob_id: BlobId, reader: BlobReader) -> int:
-    """Copies a blob one piece at a time, and returns the number of pieces. Durable on return.
+def piece_sizes(blob_size_bytes: int) -> list[int]:
+    """Returns the number of data bytes in each piece of a blob."""
+    offsets = range(0, max(1, blob_size_bytes), PIECE_SIZE_BYTES)
+    return [min(PIECE_SIZE_BYTES, blob_size_bytes - offset) for offset in offsets]
 
-    Raises:
-        CorruptionError, DeviceError: The blob cannot be read.
-    """
-    size_bytes = reader.size_bytes
-    for number in reversed(range(_piece_count(size_bytes))):
-        offset = number * PIECE_SIZE_BYTES
-        data = reader.read(offset, min(PIECE_SIZE_BYTES, size_bytes - offset))
-        name = _name_of(blob_id, number)
-        target.write(name, encode_piece(name, size_bytes, data))
-    return _piece_count(size_bytes)
+
+def put_piece(
+    target: BackupTarget, blob_id: BlobId, blob_size_bytes: int, number: int, data: bytes
+) -> None:
+    """Writes a piece durably. The caller must write piece 0 after all other pieces."""
+    name = _name_of(blob_id, number)
+    target.write(name, encode_piece(name, blob_size_bytes, data))
 
 
 def verify_backed_up_blob(target: BackupTarget, blob_id: BlobId) -> int:

@@ -13,17 +13,21 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.errors import BackupTargetError, ClusterRequiredError, CorruptionError
 from rucket.ports.tasks import for_each_concurrently
+from rucket.ports.transfer_window import TRANSFERS_MAX
 from rucket.store.backups.blob_pieces import (
     PIECE_FILE_SIZE_BYTES_MAX,
     PIECE_FILE_SIZE_BYTES_MIN,
+    PIECE_SIZE_BYTES,
     parse_piece_name,
+    piece_sizes,
     probe_blob,
-    put_blob,
+    put_piece,
 )
 from rucket.store.backups.blob_table import BlobTable
 from rucket.store.backups.manifest import (
@@ -43,17 +47,22 @@ from rucket.store.backups.row_chunks import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterable, Iterator
+    from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 
     from rucket.model.names import BlobId
     from rucket.ports.backup_target import BackupTarget
-    from rucket.ports.blobs import BlobSource
+    from rucket.ports.blobs import BlobReader, BlobSource
     from rucket.ports.tasks import Tasks
+    from rucket.ports.transfer_window import TransferWindow
     from rucket.store.backups.manifest import RowChunk
     from rucket.store.checkpoints.checkpoint_format import TableRow
 
-COPY_CONCURRENCY: Final = 8
-_BLOBS_PER_STEP: Final = 500
+THREAD_COUNT: Final = TRANSFERS_MAX + 2
+"""The number of threads that `BackupPorts.tasks` needs to fill a distant link."""
+
+_CHUNKS_AT_ONCE: Final = 8
+_PIECES_AT_ONCE: Final = 16
+_BLOBS_PER_STEP: Final = 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +73,14 @@ class BackupPorts:
         tasks: Task runner with dedicated threads, because copying can take a long time.
         blobs: Reads blobs from anywhere in the cluster.
         wait_s: Rate limiter that returns the delay before copying a given number of bytes.
+        window: Limits the concurrent writes to the target.
     """
 
     target: BackupTarget
     tasks: Tasks
     blobs: BlobSource
     wait_s: Callable[[int], float]
+    window: TransferWindow
 
 
 async def create_cluster_backup(
@@ -145,25 +156,34 @@ def _require_same_store(target: BackupTarget, store: str) -> None:
 
 
 def _put_rows(
-    target: BackupTarget, chunks: Iterable[RowChunk], rows: Iterable[list[TableRow]]
+    target: BackupTarget, chunks: Sequence[RowChunk], rows: Iterable[list[TableRow]]
 ) -> None:
     """Writes every row chunk that is missing or damaged on the target.
 
     Existing chunks are verified, because a single bad chunk would prevent any restore.
     """
-    for chunk, chunk_rows in zip(chunks, split_into_chunks(rows), strict=True):
+    missing: set[RowChunk] = set()
+
+    def check(chunk: RowChunk) -> None:
         try:
             read_frame(target, chunk)
         except CorruptionError:
-            target.write(f"{ROWS}/{chunk.digest}", encode_chunk(chunk_rows))
+            missing.add(chunk)
+
+    target.for_each(chunks, check, _CHUNKS_AT_ONCE)
+    files = (
+        (f"{ROWS}/{chunk.digest}", encode_chunk(chunk_rows))
+        for chunk, chunk_rows in zip(chunks, split_into_chunks(rows), strict=True)
+        if chunk in missing
+    )
+    target.for_each(files, lambda file: target.write(*file), _CHUNKS_AT_ONCE)
 
 
 def _confirm_rows(target: BackupTarget, backup: ClusterBackup) -> None:
-    for chunk in backup.chunks:
-        try:
-            read_frame(target, chunk)
-        except CorruptionError as error:
-            raise _missing_file_error(error.subject) from error
+    try:
+        target.for_each(backup.chunks, partial(read_frame, target), _CHUNKS_AT_ONCE)
+    except CorruptionError as error:
+        raise _missing_file_error(error.subject) from error
 
 
 def _publish(target: BackupTarget, backup: ClusterBackup) -> None:
@@ -247,7 +267,7 @@ class _Transfer:
     ) -> None:
         tasks = self.ports.tasks
         while batch := await tasks.run_blocking(lambda: list(islice(blob_ids, _BLOBS_PER_STEP))):
-            await for_each_concurrently(tasks, batch, work, COPY_CONCURRENCY)
+            await for_each_concurrently(tasks, batch, work, TRANSFERS_MAX)
             if self.problems and not self.skip_damaged:
                 blob_id, reason = next(iter(self.problems.items()))
                 raise CorruptionError(
@@ -267,8 +287,7 @@ class _Transfer:
                 blob_id, "the blob is missing" if is_missing else str(error)
             )
         try:
-            await ports.tasks.sleep(ports.wait_s(reader.size_bytes))
-            count = await run(put_blob, ports.target, blob_id, reader)
+            count = await self._put_pieces(blob_id, reader)
         except CorruptionError as error:
             return await self._handle_unreadable(blob_id, str(error))
         finally:
@@ -276,6 +295,33 @@ class _Transfer:
         self.count += 1
         self.size_bytes += reader.size_bytes
         return count
+
+    async def _put_pieces(self, blob_id: BlobId, reader: BlobReader) -> int:
+        """Writes the pieces of a blob concurrently, and returns their number."""
+        ports, run = self.ports, self.ports.tasks.run_blocking
+        sizes = piece_sizes(reader.size_bytes)
+        last_read = ports.tasks.promise()
+        last_read.set_result(None)
+
+        async def read(number: int) -> bytes:
+            nonlocal last_read
+            previous_read, own_read = last_read, ports.tasks.promise()
+            last_read = own_read
+            try:
+                await previous_read  # A reader supports only one call at a time.
+                return await run(reader.read, number * PIECE_SIZE_BYTES, sizes[number])
+            finally:
+                own_read.set_result(None)
+
+        async def put(number: int) -> None:
+            await ports.tasks.sleep(ports.wait_s(sizes[number]))
+            async with ports.window.transfer(sizes[number]):
+                data = await read(number)
+                await run(put_piece, ports.target, blob_id, reader.size_bytes, number, data)
+
+        await for_each_concurrently(ports.tasks, range(1, len(sizes)), put, _PIECES_AT_ONCE)
+        await put(0)
+        return len(sizes)
 
     async def _handle_unreadable(self, blob_id: BlobId, reason: str) -> int:
         """Handles an unreadable blob by checking whether the target already has a copy.

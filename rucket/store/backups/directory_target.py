@@ -5,20 +5,22 @@ from __future__ import annotations
 import posixpath
 import re
 from contextlib import closing, contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from rucket.model.errors import BackupTargetError
 from rucket.ports.backup_target import BLOBS, ListedFile
 from rucket.store.small_documents import list_directory_or_empty, replace_small_file
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from rucket.ports.disk import Buffer, Disk
 
 _LOCK: Final = "LOCK"
 _TEMPORARY_SUFFIX: Final = ".new"
 _SHARD: Final = re.compile("[0-9a-f]{2}")
+
+T = TypeVar("T")
 
 
 class DirectoryTarget:
@@ -71,6 +73,12 @@ class DirectoryTarget:
         for shard in filter(_SHARD.fullmatch, self.list_names(BLOBS)):
             for name in self.list_names(f"{BLOBS}/{shard}"):
                 yield ListedFile(f"{BLOBS}/{shard}/{name}", None)
+
+    def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
+        """See `BackupTarget.for_each`. A disk has no round trips to hide."""
+        del concurrency
+        for item in items:
+            work(item)
 
     def remove(self, name: str) -> None:
         """See `BackupTarget.remove`."""

@@ -20,7 +20,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import BackupTargetError, CorruptionError, OperatingError
 from rucket.model.names import BlobId
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 
     from rucket.ports.backup_target import BackupTarget
     from rucket.store.backups.manifest import ClusterBackup, RowChunk
+
+_REMOVALS_AT_ONCE: Final = 64
 
 
 @dataclass(slots=True)
@@ -231,10 +234,9 @@ def _remove_data(
             for _, key, _, _ in read_chunk(target, chunk):
                 if BlobId(key) not in retained.blobs:
                     retired.blobs.add(BlobId(key))
+    remove = partial(remove_from_target, target, retained=retained, retired=retired)
     if retired.blobs:
         # The listing also finds the pieces of a blob whose upload was interrupted.
-        for file in target.list_blob_files():
-            if file.name in retired:
-                remove_from_target(target, file.name, retained=retained, retired=retired)
-    for name in sorted(retired.files):
-        remove_from_target(target, name, retained=retained, retired=retired)
+        names = (file.name for file in target.list_blob_files() if file.name in retired)
+        target.for_each(names, remove, _REMOVALS_AT_ONCE)
+    target.for_each(sorted(retired.files), remove, _REMOVALS_AT_ONCE)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from itertools import islice
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.store.backups.blob_pieces import verify_backed_up_blob
@@ -12,8 +13,12 @@ from rucket.store.backups.row_chunks import read_chunk
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from rucket.model.names import BlobId
     from rucket.ports.backup_target import BackupTarget
     from rucket.store.backups.manifest import ClusterBackup
+
+_BLOBS_AT_ONCE: Final = 16
+_BLOBS_PER_STEP: Final = 256
 
 
 def find_backup_damage(
@@ -30,9 +35,18 @@ def find_backup_damage(
         progress("rows", done, len(backup.chunks))
     if not is_intact:
         return  # Without all rows, the referenced blobs are unknown.
-    for done, blob_id in enumerate(blobs_referenced_by(target, backup), start=1):
+    damage: list[tuple[str, str]] = []
+
+    def verify(blob_id: BlobId) -> None:
         try:
             verify_backed_up_blob(target, blob_id)
         except (CorruptionError, UnknownFormatError) as error:
-            yield f"blob {blob_id.hex()}", str(error)
+            damage.append((f"blob {blob_id.hex()}", str(error)))
+
+    blob_ids, done = blobs_referenced_by(target, backup), 0
+    while batch := list(islice(blob_ids, _BLOBS_PER_STEP)):
+        target.for_each(batch, verify, _BLOBS_AT_ONCE)
+        yield from sorted(damage)
+        damage.clear()
+        done += len(batch)
         progress("blobs", done, None)

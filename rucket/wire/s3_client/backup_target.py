@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, TypeVar
 
 from rucket.model.errors import BackupTargetError, S3Error
 from rucket.ports.backup_target import BLOBS, ListedFile
@@ -19,21 +21,23 @@ from rucket.wire.s3_client.peer import RESPONSE_SIZE_BYTES_MAX
 from rucket.wire.xml.reader import parse_document
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from contextlib import AbstractContextManager
 
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
-    from rucket.ports.threads import Threads
+    from rucket.ports.threads import Signal, Threads
     from rucket.wire.s3_client.peer import S3Peer
     from rucket.wire.xml.reader import Element
+
+T = TypeVar("T")
 
 
 class S3BackupTarget:
     """See `BackupTarget`.
 
     Args:
-        threads: provides the thread that watches the lock.
+        threads: provides the thread that watches the lock, and the threads of `for_each`.
         random: generates the lock tokens.
         period_s: how often the lock is checked.
     """
@@ -48,6 +52,7 @@ class S3BackupTarget:
         period_s: float = PERIOD_S,
     ) -> None:
         self._prefix = location.prefix
+        self._threads = threads
         self._bucket = BackupBucket(peer, location, sleep)
         self._lock = S3BackupLock(self._bucket, threads, random, peer.clock, sleep, period_s)
 
@@ -91,6 +96,32 @@ class S3BackupTarget:
     def list_blob_files(self) -> Iterator[ListedFile]:
         """See `BackupTarget.list_blob_files`."""
         return self._list(BLOBS)
+
+    def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
+        """See `BackupTarget.for_each`."""
+        remaining, mutex = iter(items), self._threads.lock()
+        errors: list[Exception] = []
+
+        def run_worker(finished: Signal) -> None:
+            try:
+                while not errors:
+                    with mutex:
+                        taken = list(islice(remaining, 1))
+                    if not taken:
+                        return
+                    work(taken[0])
+            except Exception as error:  # noqa: BLE001 -- raised after all workers finish
+                errors.append(error)
+            finally:
+                finished.set()
+
+        workers = [self._threads.signal() for _ in range(concurrency)]
+        for finished in workers:
+            self._threads.start(partial(run_worker, finished), "backup-request")
+        for finished in workers:
+            finished.wait()
+        if errors:
+            raise errors[0]
 
     def remove(self, name: str) -> None:
         """See `BackupTarget.remove`. In a versioned bucket this creates a delete marker."""

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import binascii
 import hashlib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote_plus, urlencode
 
@@ -29,8 +30,11 @@ from rucket.model.errors import (
 )
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import PartSummary, Retention
+from rucket.ports.tasks import for_each_concurrently
+from rucket.ports.transfer_window import TransferWindow
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.bucket_replication.targets import (
+    LARGE_SIZE_BYTES_MIN,
     ReplicaRefusedError,
     TargetFailedError,
     TargetUnavailableError,
@@ -68,6 +72,9 @@ if TYPE_CHECKING:
 PUT_SIZE_BYTES_MAX: Final = 5 * 1024**3
 """The largest object that S3 accepts in a single PUT."""
 
+PARTS_AT_ONCE: Final = 16
+"""The most parts of a single object that are sent concurrently."""
+
 _PART_SIZE_BYTES_MIN: Final = 512 * 1024**2
 _PARTS_MAX: Final = 10_000
 _PART_ATTEMPTS_MAX: Final = 5
@@ -90,12 +97,21 @@ class RemoteTarget:
     Attributes:
         name: the target's name in the configuration.
         wait_s: returns the throttling delay before a given number of bytes may be sent.
+        windows: limit the concurrent uploads. Large objects have a window of their own, so that
+            they do not delay small objects.
     """
 
     context: ServiceContext
     name: str
     peer: S3Peer
     wait_s: Callable[[int], float]
+    windows: dict[bool, TransferWindow] = field(default_factory=dict)
+
+    def _window_of(self, source: SourceVersion) -> TransferWindow:
+        is_large = source.metadata.size_bytes >= LARGE_SIZE_BYTES_MIN
+        if is_large not in self.windows:
+            self.windows[is_large] = TransferWindow(self.context.tasks, self.context.clock)
+        return self.windows[is_large]
 
     async def put_version(
         self, source: SourceVersion, destination: DestinationBucket, rule: ReplicationRule
@@ -264,7 +280,9 @@ class RemoteTarget:
             digest = binascii.b2a_base64(bytes.fromhex(metadata.etag), newline=False)
             headers["content-md5"] = digest.decode()
         body = self._read_span(source, ByteSpan(0, metadata.size_bytes))
-        await self.peer.send(location.bucket, source.key, None, headers, metadata.size_bytes, body)
+        size_bytes = metadata.size_bytes
+        async with self._window_of(source).transfer(size_bytes):
+            await self.peer.send(location.bucket, source.key, None, headers, size_bytes, body)
 
     async def _put_parts(
         self,
@@ -292,13 +310,16 @@ class RemoteTarget:
             raise ReplicaRefusedError(
                 "the target sent an invalid CreateMultipartUpload response"
             ) from error
+        offsets = list(accumulate((part.size_bytes for part in parts), initial=0))
+        part_elements = [""] * len(parts)
+
+        async def put(index: int) -> None:
+            part, span = parts[index], ByteSpan(offsets[index], parts[index].size_bytes)
+            etag = await self._put_part(source, location, upload, part, span)
+            part_elements[index] = _part_element(part, etag)
+
         try:
-            part_elements, offset = [], 0
-            for part in parts:
-                span = ByteSpan(offset, part.size_bytes)
-                etag = await self._put_part(source, location, upload, part, span)
-                part_elements.append(_part_element(part, etag))
-                offset += part.size_bytes
+            await for_each_concurrently(self.context.tasks, range(len(parts)), put, PARTS_AT_ONCE)
             parts_xml = "".join(part_elements)
             body = f"<CompleteMultipartUpload>{parts_xml}</CompleteMultipartUpload>".encode()
             await self.peer.request(
@@ -327,9 +348,10 @@ class RemoteTarget:
             md5 = None if headers else hashlib.md5(usedforsecurity=False)
             body = self._read_span(source, span, md5)
             try:
-                response = await self.peer.send(
-                    location.bucket, source.key, query, headers, span.size_bytes, body
-                )
+                async with self._window_of(source).transfer(span.size_bytes):
+                    response = await self.peer.send(
+                        location.bucket, source.key, query, headers, span.size_bytes, body
+                    )
                 etag = response.headers.get("etag", "").strip('"')
                 if md5 is not None and _is_md5(response.headers) and etag != md5.hexdigest():
                     raise TargetFailedError(

@@ -13,7 +13,9 @@ from rucket.model.errors import BackupTargetError, CorruptionError, StorageFullE
 from rucket.model.names import BlobId
 from rucket.ports.backup_target import BackupTarget, ListedFile
 from rucket.ports.index import Table
+from rucket.ports.transfer_window import TransferWindow
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.system import SystemClock
 from rucket.store.backups.blob_pieces import PIECE_SIZE_BYTES, BackedUpBlobs
 from rucket.store.backups.creation import BackupPorts, complete_backups, create_cluster_backup
 from rucket.store.backups.expiry import Expiry, expire_backups
@@ -77,6 +79,10 @@ class _Target(BackupTarget):
             size_bytes = len(self.files[f"blobs/{name}"])
             yield ListedFile(f"blobs/{name}", size_bytes if self.lists_sizes else None)
 
+    def for_each(self, items, work, _concurrency):
+        for item in items:
+            work(item)
+
     def remove(self, name: str) -> None:
         if self.protects(name):
             raise BackupTargetError("AccessDenied")
@@ -131,7 +137,8 @@ class _Store:
         async def run() -> ClusterBackup:
             tasks = AsyncioTasks(4)
             try:
-                ports = BackupPorts(target, tasks, self, lambda _: 0.0)
+                window = TransferWindow(tasks, SystemClock())
+                ports = BackupPorts(target, tasks, self, lambda _: 0.0, window)
                 made = await create_cluster_backup(
                     ports, begun, lambda: [self.rows()], trusts_target=trusts
                 )

@@ -367,3 +367,18 @@ def _race(conditions: str, seed: int) -> list[S3BackupTarget]:
 def test_simultaneous_backups_have_exactly_one_winner(conditions: str) -> None:
     """This holds for any order of their requests, with or without conditional writes."""
     assert [seed for seed in range(150) if len(_race(conditions, seed)) != 1] == []
+
+
+def test_independent_requests_run_concurrently_and_stop_after_a_failure():
+    target = _target(_Store(), threads=SystemThreads())
+    together, started = threading.Barrier(4, timeout=30), []
+
+    def fail_together(number):
+        started.append(number)
+        together.wait()
+        raise BackupTargetError("refused")
+
+    with pytest.raises(BackupTargetError, match="refused"):
+        target.for_each(range(100), fail_together, 4)
+
+    assert sorted(started) == [0, 1, 2, 3]

@@ -80,6 +80,10 @@ budget-gate: .venv/installed ## Fail if a request to a cluster exceeds the store
 bench-regions: .venv/installed ## Measure replication lag, catch-up and failover of two regions: make bench-regions ARGS="--minio FILE --mc FILE"
 	@.venv/bin/python -m loadtests.bench.regions $(ARGS)
 
+.PHONY: bench-distance
+bench-distance: .venv/installed ## Measure replication and backups over a link with delay and loss: make bench-distance ARGS="--minio FILE --mc FILE"
+	@.venv/bin/python -m loadtests.bench.regions.distance $(ARGS)
+
 .PHONY: bench-memory
 bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
 	@.venv/bin/python -m loadtests.bench.memory $(ARGS)

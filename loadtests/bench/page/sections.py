@@ -101,4 +101,17 @@ SECTIONS = (
         "--rates 50 --seconds 1 --deaths 1 --calm 1 --away-objects 8",
         ("minio", "mc"),
     ),
+    Section(
+        "distance",
+        "loadtests.bench.regions.distance",
+        "--only regions backlog",
+        "--divide 100 --round-trip-ms 10",
+        ("minio", "mc"),
+    ),
+    Section(
+        "distant-transfers",
+        "loadtests.bench.regions.distance",
+        "--only clusters buckets backups restores",
+        "--only backups --divide 100 --round-trip-ms 10",
+    ),
 )

@@ -76,16 +76,22 @@ class Minio(Deployment):
         super().__init__(endpoint, servers, f"/minio/health/cluster{query}")
 
 
-def enable_site_replication(mc: Path, sites: Sequence[Deployment]) -> None:
+def enable_site_replication(
+    mc: Path, sites: Sequence[Deployment], hosts: Sequence[str] = ()
+) -> None:
     """Connect running sites that have the same root credentials.
+
+    Args:
+        hosts: The address at which the other sites reach each site. The default is loopback.
 
     Raises:
         EndpointError: `mc` reported an error.
     """
     environment = {"HOME": str(sites[0].servers[0].home)}
     aliases = {f"site{number}": site.endpoint for number, site in enumerate(sites)}
-    for alias, site in aliases.items():
-        address = f"{site.access_key}:{site.secret_key}@{site.authority}"
+    for number, (alias, site) in enumerate(aliases.items()):
+        authority = f"{hosts[number]}:{site.port}" if hosts else site.authority
+        address = f"{site.access_key}:{site.secret_key}@{authority}"
         environment[f"MC_HOST_{alias}"] = f"http://{address}"
     output = ""
     # A new site rejects this command for a moment after it reports ready.

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from rucket.jobs.region_changes import ChangedRows, read_changes
+from rucket.jobs.region_deletions import DeletionsAhead
 from rucket.jobs.region_filling import Filling
 from rucket.jobs.region_handshakes import Handshakes
 from rucket.jobs.region_link import Link
@@ -42,6 +43,7 @@ from rucket.model.errors import (
     RegionUnreachableError,
 )
 from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.holds import Hold, HoldReason
 from rucket.model.records import StreamPosition
 from rucket.model.region_messages import Batch
 from rucket.ports.jobs import JobName
@@ -108,6 +110,7 @@ class RegionStream:
         self._status = StreamStatus(ports)
         self._handshakes = Handshakes(ports)
         self._withholding = Withholding(ports, self._handshakes)
+        self._deletions = DeletionsAhead(ports, self._handshakes)
         self._wait_for_lane = wait_for_lane
         self._moves = MoveOrder(
             ports.gateway.settings.region,
@@ -144,6 +147,7 @@ class RegionStream:
         The job does not send anything until this region has joined multi-region replication.
         """
         has_joined = False
+        not_joined = Hold(HoldReason.NOT_JOINED, "this region has not joined the other regions")
 
         async def replicate() -> StepResult:
             nonlocal has_joined
@@ -158,7 +162,19 @@ class RegionStream:
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
             stand_by=self.reset,
+            holds=lambda: self._holds() if has_joined else [not_joined],
         )
+
+    def _holds(self) -> list[Hold]:
+        name, backlog, holds = self._ports.other.name, self._retries.backlog, []
+        if self._status.phase not in (Phase.FOLLOWING, Phase.FILLING):
+            detail = f"changes cannot be sent to region {name}: {self._status.state.reason}"
+            holds.append(Hold(HoldReason.REGION_UNAVAILABLE, detail))
+        if (oldest := backlog.oldest) is not None:
+            detail = f"a version cannot be sent to region {name}: {oldest.reason}"
+            place = oldest.bucket_name, oldest.key
+            holds.append(Hold(HoldReason.REGION_BEHIND, detail, *place, backlog.version_count))
+        return holds
 
     async def step(self) -> float:
         """Sends the next changes and returns the delay until the next step.
@@ -179,7 +195,10 @@ class RegionStream:
         except RegionUnreachableError as error:
             return await self._handle_failure(Phase.UNREACHABLE, str(error))
         except RegionRejectedError as error:
-            return await self._handle_failure(Phase.REFUSED, str(error))
+            delay_s = await self._handle_failure(Phase.REFUSED, str(error))
+            with suppress(OperatingError):  # The next refusal continues the work.
+                await self._deletions.send()
+            return delay_s
         except Exception as error:
             self.reset()  # A failed transfer is repeated only from the committed position.
             self._local_failure_count += 1

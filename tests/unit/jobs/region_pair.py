@@ -71,6 +71,9 @@ class StoringPeer:
             self.acls[change.key] = change.metadata.acl
         return Result.TAKEN
 
+    def read_keys(self, _request):
+        return None
+
     def open_upload(self, request):
         return UploadState(request.name.encode())
 

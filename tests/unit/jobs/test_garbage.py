@@ -10,7 +10,9 @@ import pytest
 
 from rucket.jobs import garbage
 from rucket.jobs.garbage import GarbageCollector, remove_orphans
+from rucket.model.errors import DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
+from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.names import BlobId
 from rucket.ports.index import IndexReader, Row, Snapshot, Table
 from rucket.service.gc_watermark import publish_watermark
@@ -200,3 +202,29 @@ def test_orphans_are_searched_for_once(world: World, candidates_max: int, search
     assert removed == 6000
     assert list(world.blobs.finished) == [kept]
     assert index.search_count == searches
+
+
+def test_a_failing_device_is_reported_until_its_garbage_is_removed(world, monkeypatch):
+    def fail(*_):
+        raise DeviceError("the device is read-only")
+
+    collector = GarbageCollector(world.gateway, lambda: None)
+    world.run(_put_and_delete(world, "key"))
+    with monkeypatch.context() as patch:
+        patch.setattr(garbage.removal, "remove", fail)
+        assert [world.run(collector.step()) for _ in range(2)] == [0, 0]
+    assert [each.reason for each in collector.holds()] == ["failing"]
+
+    assert (world.run(collector.step()), collector.holds()) == (1, [])
+
+
+def test_a_long_read_is_reported_as_a_hold(world):
+    floor = _Floor()
+    collector = GarbageCollector(world.gateway, floor.lowest)
+    world.run(_put_and_delete(world, "key"))
+    floor.hlc = _applied(world) - (3_600_000 << LOGICAL_BITS)
+    assert world.run(collector.step()) == 0
+    assert [each.reason for each in collector.holds()] == ["reads-open"]
+
+    floor.hlc = None
+    assert (world.run(collector.step()), collector.holds()) == (1, [])

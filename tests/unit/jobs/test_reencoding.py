@@ -222,6 +222,7 @@ def test_what_can_not_be_read_or_spread_now_waits(refitted: _Refitted) -> None:
     refitted.run()
     assert refitted.left[-1] == 1
     assert refitted.wide & world.blobs.finished.keys() == {damaged}
+    assert [damaged.hex() in each.detail for each in refitted.job.job().holds()] == [True]
 
     world.blobs.damaged.clear()
     refitted.is_full = True

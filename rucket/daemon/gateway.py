@@ -10,6 +10,7 @@ import os
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
+from rucket.daemon.clock_watch import confirm_by_clients
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
@@ -30,6 +31,7 @@ from rucket.jobs.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import UnresponsiveDeviceMetrics
+from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.notifications.live_events import LiveEvents
@@ -100,6 +102,7 @@ async def main(
         application = tracing.trace_clients(make_app(parts.context, observer, audit=audit))
         # Not essential, because requests can be served without tracing.
         background.append(parts.tasks.spawn(tracing.exporter.run(), "traces"))
+    application = confirm_by_clients(GUARDED_CLOCK, parts.tasks, application)
     server = HttpServer(
         application if build_console is None else build_console(parts.context, application),
         malformed_request_response,

@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
 from rucket.backup.cluster_backup import clear_scratch
+from rucket.daemon.clock_watch import ClockWatch, trusted_time_file
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import DiscoveredCluster, follow_members
@@ -32,7 +33,9 @@ from rucket.jobs.runner import Runner, RunnerPorts
 from rucket.observe.device_metrics import DeviceMetrics
 from rucket.observe.job_metrics import JobMetrics
 from rucket.observe.metrics_server import MetricsServer, serve_metrics
+from rucket.ports.jobs import JobName
 from rucket.runtime.cpu_load import CpuLoad
+from rucket.runtime.guarded_clock import GUARDED_CLOCK
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -63,7 +66,15 @@ async def main(
         resources.register(_serve_metrics(settings))
     traces = trace_background_work(settings, gateway)
     peers = None if cluster is None else ClusterPorts(cluster.members, cluster.update)
-    ports = JobPorts(gateway, parts.index, parts.commits, parts.devices, resources, peers)
+    ports = JobPorts(
+        gateway,
+        parts.index,
+        parts.commits,
+        parts.devices,
+        resources,
+        peers,
+        guarded_clock=GUARDED_CLOCK,
+    )
     index_repair = IndexRepair(resources.directory, resources.disk, is_member=cluster is not None)
     work = build_jobs(settings, ports, index_repair)
     runner = Runner(
@@ -77,10 +88,19 @@ async def main(
             CpuLoad(gateway.clock).is_saturated,
         )
     )
+    regions = list(resources.connect_regions().values())
+    clock_watch = ClockWatch(
+        GUARDED_CLOCK,
+        gateway,
+        regions,
+        resources.create_tasks(max(1, len(regions)), is_awaited=False),
+        partial(runner.start_now, JobName.LIFECYCLE, JobName.HISTORY),
+    )
     tasks = [
         *work.start(parts.tasks, runner),
         spawn(DECLARATIONS.apply(gateway, partial(connect_regions, settings)), "declarations"),
         spawn(_stop_for_index_repair(parts, index_repair, stop), "index-repair"),
+        spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"),
         spawn(_publish_jobs(settings, parts, runner), "job-status"),
         spawn(build_monitor(settings, gateway, resources, work.index_freshness).run(), "monitor"),
     ]

@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from rucket.config.declarations import read_declarations
+from rucket.daemon.clock_watch import start_guard, trusted_time_file
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
@@ -26,6 +27,7 @@ from rucket.disk.copy_on_write import disable_copy_on_write
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.log import configure_logging, get_logger
+from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.store.reserve import Reserve
 
@@ -67,6 +69,7 @@ def run_server(
         prepare_node_devices(settings.storage)
         register_master_key(settings)
         write_members(settings)
+        start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))
 
         def announce() -> None:
             _log.info(

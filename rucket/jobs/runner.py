@@ -279,6 +279,13 @@ class Runner:
         """Returns the status of all jobs, in the order in which they were started."""
         return [run.status() for run in self._runs]
 
+    def start_now(self, *names: JobName) -> None:
+        """Starts jobs on this node, as if an operator had started them."""
+        for run in self._runs:
+            if run.job.name in names:
+                run.is_requested = True
+                run.wake()
+
     async def follow_switches(self) -> NoReturn:
         """Runs forever, applying the operators' requests to pause, resume and start jobs."""
         error_reporter = RateLimitedErrorReporter("jobs", self._ports.clock)

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 LOGICAL_BITS = 16
 LOGICAL_MASK = (1 << LOGICAL_BITS) - 1
 REMOTE_SKEW_MS_MAX = 500
+JUMP_MS_MIN = 15 * 60 * 1000
+"""The smallest forward jump of a clock that needs confirmation. Signatures tolerate less."""
 
 
 def physical_ms_of(timestamp: int) -> int:

@@ -3,7 +3,8 @@
 The leader's clock sets the timestamp of every object. Each node therefore asks the voters for their
 time and, like NTP, assumes that each clock was read at the midpoint of the round trip. A clock is
 considered wrong if it is too far from a majority of voters that agree with each other. Without such
-a majority, no clock can be identified as wrong.
+a majority, no clock can be identified as wrong. A leader that is far ahead of another voter then
+uses that voter's time, because a timestamp in the future cannot be taken back.
 
 Source: RFC 5905, "Network Time Protocol Version 4", §8 and §10, for the offset and for choosing the
 sample with the shortest round trip.
@@ -12,9 +13,12 @@ sample with the shortest round trip.
 from __future__ import annotations
 
 import logging
+import math
 from collections import deque
 from statistics import median
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rucket.model.hlc import JUMP_MS_MIN
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -61,7 +65,15 @@ class ClockComparison:
         sampled_s = (requested_s + now_s) / 2
         samples = self._samples.setdefault(node, deque(maxlen=_SAMPLE_COUNT))
         uncertainty_ms = (now_s - requested_s) * 500
-        samples.append(_Sample(sampled_s, uncertainty_ms, wall_ms - sampled_s * 1000))
+        sample = _Sample(sampled_s, uncertainty_ms, wall_ms - sampled_s * 1000)
+        if samples and abs(sample.base_ms - samples[-1].base_ms) >= JUMP_MS_MIN:
+            samples.clear()  # The peer's clock has jumped.
+        samples.append(sample)
+
+    def earliest_ms(self, nodes: Collection[str], now_s: float) -> float:
+        """Returns the earliest current time of the given nodes, or infinity if none is known."""
+        bases_ms = (self._samples[node][-1].base_ms for node in nodes if node in self._samples)
+        return min(bases_ms, default=math.inf) + now_s * 1000
 
     def forget(self, node: str) -> None:
         """Discards the clock samples for a node that has become unreachable."""
@@ -188,6 +200,10 @@ class ClusterClock:
         """Returns the wall time, corrected to the majority's time if the local clock is wrong."""
         if abs(self._local_base_ms() - self._base_ms) > DEVIATION_MS_MAX / 2:
             self.evaluate(self._voters)  # The local clock has been adjusted.
+        if not self.deviations:
+            now_ms = self._clock.wall_ms()
+            earliest_ms = self._comparison.earliest_ms(self._voters, self._clock.monotonic_s())
+            return round(earliest_ms) if now_ms - earliest_ms >= JUMP_MS_MIN else now_ms
         if not self.is_wrong:
             return self._clock.wall_ms()
         return self._clock.wall_ms() - round(self.deviations[self._node].milliseconds)

@@ -64,6 +64,7 @@ from rucket.net.remote_commits import RemoteCommits
 from rucket.net.unix_sockets import UnixSockets
 from rucket.observe.metrics import WalMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.active_key import with_active_key
@@ -263,7 +264,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         disk,
         directory.log,
         tasks,
-        clock,
+        GUARDED_CLOCK,
         random,
         segment_size_bytes=settings.storage.wal.segment_size_bytes,
         segment_age_s=settings.storage.wal.segment_age_s,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.log.history_reader import ClusterLogReader
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.devices.node_devices import NodeDevices
+    from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader
     from rucket.service.context import ServiceContext
@@ -52,6 +53,7 @@ class JobPorts:
         index: an uncached index reader for use on the event loop.
         commits: the direct connection to the node process.
         cluster: None on a standalone server.
+        guarded_clock: the clock for expirations, if it differs from the clock of `context`.
     """
 
     context: ServiceContext
@@ -61,6 +63,13 @@ class JobPorts:
     resources: JobResources
     cluster: ClusterPorts | None = None
     observers: JobObservers = field(default_factory=JobObservers)
+    guarded_clock: Clock | None = None
+
+    def for_expirations(self) -> JobPorts:
+        """Returns the ports for a job that must not follow an unconfirmed jump of the clock."""
+        if self.guarded_clock is None:
+            return self
+        return replace(self, context=replace(self.context, clock=self.guarded_clock))
 
     def is_scanner(self) -> bool:
         """Returns whether this node runs the full scans of the index.

@@ -121,6 +121,9 @@ class Region:
         self._deployment.sent_bytes += len(sent) + len(received)
         return decode_message(received, CompareReply)
 
+    async def read_keys(self, _request):
+        return None
+
     async def send_changes(self, batch):
         return await IncomingChanges(self.context).apply(batch)
 

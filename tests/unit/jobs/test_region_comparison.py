@@ -325,3 +325,23 @@ async def test_invalid_requests_are_rejected():
         deployment.remove(us)
         with pytest.raises(InvalidRequest, match="No other regions"):
             await request_comparison(eu.context)
+
+
+async def test_a_repair_delivers_a_renamed_object_before_the_deletion_of_its_source():
+    async with empty_regions() as (_, eu, us):
+        await _share_bucket(eu, "old")
+        names = "old", name_of(eu.newest("old")), "new", None
+        await eu.commit(
+            commands.RenameObject, eu.bucket.bucket_id, *names, 0, "bucket", 0, "", OWNER_ID
+        )
+        send_changes, has_copy = us.send_changes, []
+
+        async def observe(batch):
+            response = await send_changes(batch)
+            has_copy.append(bool(us.newest("old") or us.newest("new")))
+            return response
+
+        us.send_changes = observe
+        assert (await eu.verify()).result == "equal"
+        assert set(has_copy) == {True}
+        assert us.newest("old") is None

@@ -41,6 +41,7 @@ from rucket.service.geo.comparison.resolutions import (
     gap_of,
     resolution_for,
 )
+from rucket.service.geo.moves import MoveOrder
 from rucket.service.geo.rejoining import may_have_unrecorded_changes
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
@@ -75,6 +76,7 @@ T = TypeVar("T")
 GAPS_LISTED_MAX: Final = 100
 
 _UNREADABLE: Final = "the version is unreadable. Run `rucket verify` in the region that has it"
+_MOVED: Final = "the object was moved, and its replacement cannot be delivered"
 
 _logger = logging.getLogger(__name__)
 
@@ -274,7 +276,14 @@ class ComparisonPass:
     async def _send(self, changes: Sequence[Change], kept: Container[Change]) -> dict[Change, str]:
         """Sends changes with their data, and returns the known causes of failures."""
         ports = self._ports
-        errors: dict[Change, str] = {}
+        region = ports.context.settings.region
+        moves = MoveOrder(region, ports.tasks, ports.read, ports.outgoing, ports.peer)
+        try:
+            allowed = await moves.prepare(changes, is_scan=True)
+        except RegionRejectedError as error:
+            return dict.fromkeys(changes, str(error))
+        errors = dict.fromkeys(set(changes) - set(allowed), _MOVED)
+        changes = allowed
         while changes:
             sent = _mark_kept(await self._build(changes, with_data=True), changes, kept)
             omitted = set(range(sent.change_count)) - set(sent.sources)

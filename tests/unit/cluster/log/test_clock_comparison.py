@@ -87,3 +87,16 @@ def test_a_clock_that_is_set_wrong_dates_nothing_from_that_moment_on() -> None:
     clock.offset_ms, clock.now_s = 0, 11.0
     assert time.wall_ms() == 11_000
     assert time.deviations["a"] == Deviation(0.0, is_wrong=False)
+
+
+def test_a_leader_far_ahead_uses_the_earlier_time_while_no_majority_agrees() -> None:
+    clock = _Clock()
+    clock.offset_ms = HOUR_MS
+    time = ClusterClock("a", clock)
+    time.evaluate(VOTERS)
+    time.record_sample("b", 10_000, 10.0)
+    assert time.wall_ms() == 10_000
+
+    time.record_sample("b", 10_000 + HOUR_MS, 9.0)  # A less accurate sample after a jump.
+    time.evaluate(VOTERS)
+    assert time.wall_ms() == 10_000 + HOUR_MS

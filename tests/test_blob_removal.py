@@ -54,7 +54,7 @@ _EXCEPTIONS = {
     # The only deletion of a live blob's bytes. It needs a census, which is in a higher layer.
     "cluster/blobs/surplus_removal.py": {"_delete"},
     # The file is renamed into the quarantine and keeps its bytes.
-    "store/blobs/quarantine.py": {"_move", "isolate"},
+    "store/blobs/quarantine.py": {"_move_file", "_remove_target", "_store"},
     # Probes the file system with an empty file that has no name yet.
     "store/blobs/mirrors/open_mirrors.py": {"_supports_mirrors"},
     "disk/file_system_probe.py": {"_missing_optional_features", "_discard"},
@@ -107,6 +107,7 @@ _UNPUBLISHED_CALLERS = {
     "cluster/blobs/write_quorum.py",
     "service/blob_batching.py",
     "service/s3/content_moving.py",
+    "service/geo/refetch/fetching.py",
     "service/s3/ingest.py",
 }
 """The writers of blobs. Only they can know that an id was never returned."""

@@ -118,6 +118,9 @@ rucket-replication:
   RucketRegionsDiffer:
     summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have {{ $labels.kind }} differences
     description: The last comparison left {{ $value }} differences. Run `rucket geo verify` for details.
+  RucketRegionDataLost:
+    summary: Region {{ $labels.exported_region }} has lost object data
+    description: '{{ $value }} versions have not yet been fetched from another region. Do not remove any region. Run `rucket geo verify` for details.'
   RucketRegionComparisonOverdue:
     summary: Region {{ $labels.region }} has no recent comparison with {{ $labels.exported_region }}
     description: Differences go unnoticed, and tombstones accumulate. Run `rucket geo status` to find the cause.

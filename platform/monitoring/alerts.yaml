@@ -333,6 +333,14 @@ groups:
       summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have {{ $labels.kind }} differences
       description: The last comparison left {{ $value }} differences. Run `rucket geo verify` for details.
       runbook: docs/guides/regions.md#results
+  - alert: RucketRegionDataLost
+    expr: max by (region, exported_region) (rucket_region_lost_versions) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: Region {{ $labels.exported_region }} has lost object data
+      description: '{{ $value }} versions have not yet been fetched from another region. Do not remove any region. Run `rucket geo verify` for details.'
+      runbook: docs/guides/regions.md#lost-object-data
   - alert: RucketRegionComparisonOverdue
     expr: time() - max by (region, exported_region) (rucket_region_comparison_timestamp_seconds) > 172800
     for: 1h

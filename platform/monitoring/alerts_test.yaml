@@ -185,6 +185,7 @@ tests:
       - {series: 'rucket_replication_lag_seconds{region="eu", node="a", exported_region="us"}', values: "0x59 0+60x129 0x79"}
       - {series: 'rucket_replication_lag_seconds{region="eu", node="b", exported_region="us"}', values: "0x59 0+60x129 0x79"}
       - {series: 'rucket_region_comparison_differences{region="eu", node="a", exported_region="us", kind="undecided"}', values: "0x59 3x129 0x79"}
+      - {series: 'rucket_region_lost_versions{region="eu", node="a", exported_region="us"}', values: "0x59 3x129 0x79"}
       - {series: 'rucket_region_comparison_timestamp_seconds{region="eu", node="a", exported_region="us"}', values: "-169200x189 11400x79"}
       - {series: 'rucket_hlc_ahead_seconds{region="eu", node="a", exported_region="us"}', values: "4x269"}
       - {series: 'rucket_hlc_waits_total{region="eu", node="a", exported_region="us"}', values: "0x59 1+1x129 130x79"}
@@ -199,6 +200,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RucketRegionBehind"}', value: 1}
           - {labels: '{alertname="RucketRegionsDiffer"}', value: 1}
+          - {labels: '{alertname="RucketRegionDataLost"}', value: 1}
           - {labels: '{alertname="RucketRegionComparisonOverdue"}', value: 1}
           - {labels: '{alertname="RucketRegionClockWrong"}', value: 1}
           - {labels: '{alertname="RucketBucketReplicationBehind"}', value: 1}

@@ -31,6 +31,7 @@ PREFIX: Final = "/_geo"
 VERIFY_EPILOG: Final = """\b
   rucket geo verify
   rucket geo verify --timeout 7200 -f json
+  rucket geo verify --data --rate-limit 50MiB     also read all stored data
 """
 
 RESOLVE_EPILOG: Final = """\b
@@ -43,6 +44,8 @@ _POLL_INTERVAL_S: Final = 0.5
 _TIMEOUT_S: Final = 600
 _EXIT_CODES: Final = {"equal": 0, "different": 1, "undecided": 1}
 _EXIT_UNKNOWN: Final = 3
+_RATE_BYTES_MIN: Final = 64 * 1024
+_MIB: Final = 1024 * 1024
 
 TimeoutOption = Annotated[
     int,
@@ -58,23 +61,50 @@ class Action(enum.StrEnum):
 
 
 def verify(
-    timeout_s: TimeoutOption = _TIMEOUT_S,
+    timeout_s: Annotated[
+        int | None,
+        typer.Option(
+            "--timeout",
+            metavar="SECONDS",
+            min=0,
+            help=f"How long to wait for the result. The default is {_TIMEOUT_S} seconds, counted "
+            "from the last progress in checking the stored data.",
+        ),
+    ] = None,
     endpoint: EndpointOption = None,
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
+    *,
+    reads_data: Annotated[
+        bool,
+        typer.Option("--data", help="Also read all data in each region, and check its digests."),
+    ] = False,
+    rate_limit: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SIZE",
+            help="Data that each region reads per second with --data, such as 50MiB.",
+        ),
+    ] = None,
 ) -> None:
     """Compare this region with all other regions, and repair the differences.
+
+    Each region also checks that the data of its objects exists, and fetches lost data from the
+    other regions.
 
     Exits with 0 if the regions are equal afterwards, and with 1 if differences remain. Exits with 3
     if the result is unknown, for example because a region is unreachable or runs an older release.
     """
+    if rate_limit is not None and not reads_data:
+        raise typer.BadParameter("--rate-limit applies only together with --data")
+    body = {"data": True, "max_bytes_per_s": _parse_rate(rate_limit)} if reads_data else {}
     client = connect(endpoint, config)
     try:
-        view = _compare(client, "verify", {}, timeout_s)
+        view = _compare(client, "verify", body, timeout_s)
     except OperatingError as error:
         typer.echo(f"rucket: the result is unknown: {error}", err=True)
         raise typer.Exit(_EXIT_UNKNOWN) from error
-    _report(view, output)
+    _report(view, output, reads_data=reads_data)
 
 
 def resolve(
@@ -130,18 +160,48 @@ def format_time(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
 
 
-def _compare(client: AdminClient, route: str, body: dict[str, Any], timeout_s: int) -> Any:
+def _parse_rate(limit: str | None) -> int:
+    if limit is None:
+        return 0
+    from pydantic import ByteSize, TypeAdapter  # noqa: PLC0415 -- slow to import
+
+    advice = f"--rate-limit {limit!r} must be a size of at least 64KiB, such as 50MiB"
+    try:
+        rate = int(TypeAdapter(ByteSize).validate_python(limit.removesuffix("/s")))
+    except ValueError as error:
+        raise typer.BadParameter(advice) from error
+    if rate < _RATE_BYTES_MIN:
+        raise typer.BadParameter(advice)
+    return rate
+
+
+def _compare(client: AdminClient, route: str, body: dict[str, Any], timeout_s: int | None) -> Any:
+    from rucket.cli.progress_bars import ProgressBars  # noqa: PLC0415 -- slow to import
+
     query = client.request("POST", route, body=body, prefix=PREFIX)
-    clock = SystemClock()
-    deadline_s = clock.monotonic_s() + timeout_s
-    while True:
-        view = client.request("GET", "verify", prefix=PREFIX, query={"token": query["token"]})
-        if view["result"] != "running" or clock.monotonic_s() >= deadline_s:
-            return view
-        time.sleep(_POLL_INTERVAL_S)
+    clock, progress = SystemClock(), None
+    deadline_s = clock.monotonic_s() + (_TIMEOUT_S if timeout_s is None else timeout_s)
+    with ProgressBars() as bars:
+        while True:
+            view = client.request("GET", "verify", prefix=PREFIX, query={"token": query["token"]})
+            if body.get("data") and "data" not in view:
+                raise OperatingError(
+                    f"region {view['region']} runs a release that cannot check its stored data. "
+                    "Upgrade that region"
+                )
+            regions = view.get("data", [])
+            if timeout_s is None and regions != progress:
+                deadline_s, progress = clock.monotonic_s() + _TIMEOUT_S, regions
+            if view["result"] != "running" or clock.monotonic_s() >= deadline_s:
+                return view
+            for each in regions:
+                if each["total_bytes"]:
+                    done, total = (-(-each[n] // _MIB) for n in ("checked_bytes", "total_bytes"))
+                    bars.show(f"{each['name']} (MiB)", done, max(done, total))
+            time.sleep(_POLL_INTERVAL_S)
 
 
-def _report(view: Any, output: Format) -> None:
+def _report(view: Any, output: Format, *, reads_data: bool = False) -> None:
     peers = view["regions"]
     if output is Format.JSON:
         print_json(view)
@@ -155,6 +215,10 @@ def _report(view: Any, output: Format) -> None:
             "undecided": lambda peer: f"{peer['undecided']:,}",
         }
         print_table(peers, columns)
+        regions = view.get("data", [])
+        if reads_data or any(each["damaged"] or each["lost"] for each in regions):
+            typer.echo()
+            _print_data(regions)
         if gaps := [gap for peer in peers for gap in peer["gaps"]]:
             typer.echo()
             _print_gaps(gaps, _unlisted_count(peers))
@@ -167,6 +231,16 @@ def _report(view: Any, output: Format) -> None:
                 "again with a longer --timeout."
             )
     raise typer.Exit(_EXIT_CODES.get(view["result"], _EXIT_UNKNOWN))
+
+
+def _print_data(regions: list[Any]) -> None:
+    columns: dict[str, Column] = {
+        "data in": "name",
+        "bytes checked": lambda each: "-" if each["is_unknown"] else f"{each['checked_bytes']:,}",
+        "versions damaged": lambda each: f"{each['damaged']:,}",
+        "still lost": lambda each: f"{each['lost']:,}",
+    }
+    print_table(regions, columns)
 
 
 def _unlisted_count(peers: list[Any]) -> int:

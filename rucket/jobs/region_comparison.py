@@ -35,9 +35,11 @@ from rucket.service.geo.comparison.passes import (
 )
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
+from rucket.service.geo.refetch.notes import record_peer_status
 from rucket.service.geo.rejoining import may_have_unrecorded_changes
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.service.geo.unrecorded_changes import record_deleted_keys
+from rucket.service.suspect_blobs import supports_refetch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import applied_position
@@ -184,7 +186,9 @@ class RegionComparison:
     async def _poll_peer(self) -> PeerStatus:
         pair = self._read().pair
         known_hlc = 0 if pair.inbound is None else pair.inbound.sender_hlc
-        incarnation, status = await self._ports.query(StatusQuery(known_hlc), PeerStatus)
+        query = StatusQuery(known_hlc, self._context.index.read(supports_refetch))
+        incarnation, status = await self._ports.query(query, PeerStatus)
+        await record_peer_status(self._context, self._name, status.data)
         is_emptied = pair.peer_incarnation not in (b"", incarnation)
         is_restored = status.report_hlc < known_hlc or (
             self._peer is not None and status.applied_number < self._peer.applied_number

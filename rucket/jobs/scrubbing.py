@@ -14,8 +14,8 @@ reads rows. The pause that a step returns enforces the rate limit. A persisted c
 resume after a restart.
 
 An unreadable blob may have just been deleted, so it is reported only if a fresh snapshot still
-references it. A blob that fails verification twice in a row is quarantined. A single server has no
-other copy to repair from, but a cluster node immediately fetches a replacement.
+references it. A blob that fails verification twice in a row is quarantined. If other nodes or
+regions may have the data, the blob also stays in use until its replacement is durable.
 
 Damage in the index is reported to `IndexRepairer`, which rebuilds the index.
 """
@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import json
 import logging
+from contextlib import closing, suppress
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -34,6 +35,7 @@ from rucket.jobs.blob_scrubbing import (
     key_at_fraction,
     scrub_blobs,
     scrub_unlisted,
+    verify_blob,
 )
 from rucket.jobs.blob_users import find_blob_users
 from rucket.jobs.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
@@ -41,13 +43,19 @@ from rucket.jobs.row_scrubbing import scrub_rows
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
 from rucket.jobs.throttle import pause_s
-from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    OperatingError,
+    StorageFullError,
+    UnknownFormatError,
+)
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.jobs.blob_scrubbing import BlobsToScrub
     from rucket.jobs.throttle import Throttle
@@ -89,6 +97,10 @@ _ADVICE: Final = (
 _ADVICE_IN_CLUSTER: Final = (
     "This node will fetch a new replica or fragment from the other nodes. Keep this file until "
     "`rucket cluster list-nodes` shows nothing missing."
+)
+_ADVICE_IN_REGION: Final = (
+    "This region will fetch the data from another region. Keep this file until `rucket geo verify` "
+    "reports that the regions are equal."
 )
 
 _logger = logging.getLogger(__name__)
@@ -139,6 +151,14 @@ class Quarantine(Protocol):
         """
         ...
 
+    def preserve(self, blob_id: BlobId, report: bytes) -> str:
+        """Like `isolate`, but the blob also stays in use."""
+        ...
+
+    def blob_ids(self) -> list[BlobId]:
+        """Returns the blobs in quarantine."""
+        ...
+
 
 class IndexRepairer(Protocol):
     """Repairs the index. Its methods block."""
@@ -168,7 +188,7 @@ class ScrubPorts:
         blobs: All blobs on this node.
         whole_blobs: The blobs that this node stores at full size, as opposed to fragments. None
             means all blobs.
-        replace: Requests a new replica or fragment for a quarantined blob, without blocking. None
+        replace: Requests a new replica or fragment for a damaged blob, without blocking. None
             if no other node has the data.
         start_fraction: How far into the list of blobs the scan starts, from 0 to 1. The blobs
             before that point are scrubbed last. Nodes use different values, so that they do not
@@ -180,6 +200,8 @@ class ScrubPorts:
             The row scan reports such a blob if it cannot be opened.
         device_of: Returns the device that probably holds a blob. None if there is only one device.
         scans_rows: Returns whether a new cycle includes the rows. Another node may verify them.
+        report_losses: Durably records unreadable blobs, so that they are fetched from another
+            region if necessary. None if there is no other region.
     """
 
     index: IndexReader
@@ -198,6 +220,7 @@ class ScrubPorts:
     may_be_unlisted: Callable[[BlobId], bool] = lambda _: False
     device_of: Callable[[BlobId], int] | None = None
     scans_rows: Callable[[], bool] = lambda: True
+    report_losses: Callable[[Sequence[BlobId]], Awaitable[None]] | None = None
 
 
 class Scrubber:
@@ -361,7 +384,23 @@ class Scrubber:
         if self._ports.may_be_unlisted(blob_id):
             scrub_unlisted(self._ports.index, self._ports.blobs, blob_id, result)
 
+    def _resume_replacements(self) -> None:
+        """Requests the replacements that a restart has interrupted. This call blocks."""
+        ports = self._ports
+        if ports.replace is None:
+            return
+        for blob_id in ports.quarantine.blob_ids():
+            try:
+                with (
+                    suppress(FileNotFoundError, DeviceError, UnknownFormatError),
+                    closing(ports.blobs.open(blob_id)) as reader,
+                ):
+                    verify_blob(reader, 0, reader.size_bytes)
+            except CorruptionError:
+                ports.replace(blob_id)
+
     def _load(self) -> ScrubCursor:
+        self._resume_replacements()
         try:
             cursor = self._ports.cursors.load()
         except CorruptionError as error:
@@ -427,6 +466,11 @@ class Scrubber:
                 "; used by " + ", ".join(map(str, used_by)) if used_by else "",
                 f"; {outcome}" if outcome else "",
             )
+        blob_ids = [each.blob_id for each in findings if each.blob_id is not None]
+        if blob_ids and self._ports.report_losses is not None:
+            # If this fails, the blobs stay queued, and the scrubber need not repeat the step.
+            with suppress(OperatingError):
+                await self._ports.report_losses(blob_ids)
 
     async def _users_of(self, findings: list[Finding]) -> dict[BlobId, list[BlobUser]]:
         blob_ids = {finding.blob_id for finding in findings if finding.blob_id is not None}
@@ -448,29 +492,40 @@ class Scrubber:
             return "the file was quarantined" if is_quarantined else ""
         if finding.kind is not FindingKind.BLOB_CORRUPT:
             return ""
-        has_peers = self._ports.replace is not None
+        ports, now_ms = self._ports, self._ports.clock.wall_ms()
+        has_peers, has_regions = ports.replace is not None, ports.report_losses is not None
         report = quarantine_report(
-            finding, used_by, self._ports.clock.wall_ms(), has_peers=has_peers
+            finding, used_by, now_ms, has_peers=has_peers, has_regions=has_regions
         )
         try:
-            path = self._ports.quarantine.isolate(finding.blob_id, report)
+            if not (has_peers or has_regions):
+                return f"moved to {ports.quarantine.isolate(finding.blob_id, report)}"
+            path = ports.quarantine.preserve(finding.blob_id, report)
         except FileNotFoundError:
             return "the blob has since been deleted"
         except (DeviceError, StorageFullError) as error:
             return f"the file could not be quarantined: {error}"
-        if self._ports.replace is not None:
-            self._ports.replace(finding.blob_id)
-        return f"moved to {path}"
+        finally:
+            if ports.replace is not None:
+                ports.replace(finding.blob_id)
+        return f"copied to {path}. The intact blocks stay in use until the blob is replaced"
 
 
 def quarantine_report(
-    finding: Finding, used_by: list[BlobUser], found_ms: int, *, has_peers: bool = False
+    finding: Finding,
+    used_by: list[BlobUser],
+    found_ms: int,
+    *,
+    has_peers: bool = False,
+    has_regions: bool = False,
 ) -> bytes:
     """Builds the JSON report that is stored beside a quarantined blob.
 
-    `has_peers` indicates whether other nodes may have replicas or fragments.
+    `has_peers` indicates whether other nodes may have replicas or fragments, and `has_regions`
+    whether other regions may have the data.
     """
     assert finding.blob_id is not None
+    advice = _ADVICE_IN_REGION if has_regions else _ADVICE
     document = {
         "format_version": QUARANTINE_REPORT_FORMAT_VERSION,
         "blob_id": finding.blob_id.hex(),
@@ -478,7 +533,7 @@ def quarantine_report(
         "detail": finding.detail,
         "found_ms": found_ms,
         "used_by": [asdict(user) for user in used_by],
-        "advice": _ADVICE_IN_CLUSTER if has_peers else _ADVICE,
+        "advice": _ADVICE_IN_CLUSTER if has_peers else advice,
     }
     return json.dumps(document, indent=2, ensure_ascii=False).encode() + b"\n"
 

@@ -5,6 +5,7 @@
     POST  /regions/compare    StatusQuery    PeerStatus
                               RangeDigest    RangeReply
                               Offer          Verdicts
+                              DataRead       DataReply (`rucket.model.refetch_messages`)
 
 None of these requests changes the receiving region. Repairs use the `Batch` of
 `rucket.model.region_messages`, which also defines the framing.
@@ -15,6 +16,7 @@ from __future__ import annotations
 import enum
 
 from rucket.model.records import Hlc, Record
+from rucket.model.refetch_messages import DataRead, DataReply, DataStatus  # noqa: TC001 -- as below
 from rucket.model.region_messages import Batch  # noqa: TC001 -- msgspec reads annotations
 
 
@@ -118,9 +120,11 @@ class StatusQuery(Record, frozen=True, tag=1):
 
     Attributes:
         known_hlc: the `sender_hlc` of the receiver's report that the requester already has.
+        reads_data_status: whether the requester takes `PeerStatus.data` into account.
     """
 
     known_hlc: Hlc
+    reads_data_status: bool = False
 
 
 class RangeDigest(Record, frozen=True, tag=2):
@@ -160,6 +164,7 @@ class PeerStatus(Record, frozen=True, tag=1):
         report_hlc: the `sender_hlc` of the region's last report, or 0 if there is none.
         report: that report, unless the requester already has it.
         horizon: the region's purge horizon. This is None if the region's release omits it.
+        data: the state of the region's object data, or None if the region does not track losses.
     """
 
     applied_number: int
@@ -168,6 +173,7 @@ class PeerStatus(Record, frozen=True, tag=1):
     report_hlc: Hlc
     report: PassReport | None
     horizon: Horizon | None = None
+    data: DataStatus | None = None
 
 
 class RangeReply(Record, frozen=True, tag=2):
@@ -204,7 +210,7 @@ class CompareRequest(Record, frozen=True):
     """A query from the named region."""
 
     region: str
-    query: StatusQuery | RangeDigest | Offer
+    query: StatusQuery | RangeDigest | Offer | DataRead
 
 
 class CompareReply(Record, frozen=True):
@@ -216,4 +222,4 @@ class CompareReply(Record, frozen=True):
 
     region: str
     incarnation: bytes
-    body: PeerStatus | RangeReply | Verdicts
+    body: PeerStatus | RangeReply | Verdicts | DataReply

@@ -337,6 +337,15 @@ RULES: Final = (
         "Clients may see different data in the two regions. The number of differences is {count}.",
     ),
     Rule(
+        "RucketRegionDataLost",
+        _CRITICAL,
+        0,
+        above("rucket_region_lost_versions", 0, "max by (region, exported_region)"),
+        "Region {region} has lost object data",
+        "Versions that have not yet been fetched from another region: {count}. Do not remove any "
+        "region.",
+    ),
+    Rule(
         "RucketRegionComparisonOverdue",
         _WARNING,
         _HOUR,

@@ -240,6 +240,16 @@ RUNBOOKS: Final = {
         "Keep or delete undecided versions with `rucket geo resolve`.",
         "Do not remove a region until the result is `equal`.",
     ),
+    "RucketRegionDataLost": _runbook(
+        "regions.md#lost-object-data",
+        "Do not remove any region, because it may hold the only copy. The affected region fetches "
+        "the data automatically.",
+        "If the problem persists, run `rucket geo verify` to retry and to see the reason.",
+        "Check that the other regions are reachable and upgraded, that the affected region has "
+        "free space, and that its `region-refetch` job is not paused.",
+        "If no region has the data, upload the object again or delete the version. The log of the "
+        "affected region names every such key.",
+    ),
     "RucketRegionComparisonOverdue": _runbook(
         "regions.md#results",
         "Run `rucket geo status` to see why the comparison has not finished.",

@@ -97,7 +97,7 @@ class File(Protocol):
         ...
 
     def link(self, path: str) -> None:
-        """Gives a name to a file from `Disk.create_unnamed`.
+        """Gives a name to a file from `Disk.create_unnamed`, or a further name to any file.
 
         The name is durable after `Disk.sync_directory`.
 

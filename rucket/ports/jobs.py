@@ -31,6 +31,7 @@ class JobName(enum.StrEnum):
     REPLICATION_TARGETS = "replication-targets"
     REGION_REPLICATION = "region-replication"
     REGION_COMPARISON = "region-comparison"
+    REGION_REFETCH = "region-refetch"
     REPAIR = "repair"
     SURPLUS = "surplus"
     ABSENT_REPLICAS = "absent-replicas"
@@ -63,6 +64,7 @@ _DELETES_DATA: Final = {
     JobName.REPLICATION_TARGETS: False,
     JobName.REGION_REPLICATION: False,
     JobName.REGION_COMPARISON: False,
+    JobName.REGION_REFETCH: False,  # It leaves the replaced blobs to `garbage`.
     JobName.REPAIR: False,
     JobName.SURPLUS: True,
     JobName.ABSENT_REPLICAS: False,

@@ -194,6 +194,7 @@ class ContentStream:
         "_cursor",
         "_is_closed",
         "_on_close",
+        "_on_damage",
         "_prefetch",
         "_ready",
         "_streamed",
@@ -212,6 +213,11 @@ class ContentStream:
         self._prefetch: BlockingWork[Piece] | None = None
         self._is_closed = False
         self._on_close: Callable[[], None] | None = None
+        self._on_damage: Callable[[], None] | None = None
+
+    def on_damage(self, callback: Callable[[], None]) -> None:
+        """Registers a callback that runs if a later piece is corrupt or missing."""
+        self._on_damage = callback
 
     def on_close(self, callback: Callable[[], None]) -> None:
         """Registers a callback that runs once when the stream is closed. The stream must still be
@@ -252,9 +258,13 @@ class ContentStream:
             raise StopAsyncIteration
         try:
             piece = await self._take()
-        except FileNotFoundError as error:
+            self._read_ahead()
+        except (FileNotFoundError, CorruptionError) as error:
+            if self._on_damage is not None:
+                self._on_damage()
+            if isinstance(error, CorruptionError):
+                raise
             raise MissingBlobError("the requested object", error) from error
-        self._read_ahead()
         return piece
 
     async def aclose(self) -> None:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from contextlib import closing, nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from typing_extensions import override
@@ -21,6 +22,7 @@ from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.blob_streams import TransferBudget
+from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
@@ -182,7 +184,22 @@ class BlobFetcher:
     def fetch_replica(self, census: Census) -> Generator[int, None, bool]:
         """Copies a replica from the first node that delivers it. Returns whether it was stored."""
         attempts = [_read_file(each, census, CHUNK_SIZE_BYTES) for each in self._sources(census)]
+        attempts.append(self._merge_replicas(census))
         return (yield from self._store(census, attempts, lambda: True))
+
+    def _merge_replicas(self, census: Census) -> _Chunks:
+        """Reads each block from any replica that has it intact, including the local replica."""
+        blob_id = census.blob_id
+        reads = [partial(peer.read, blob_id) for peer in self._sources(census)]
+        with ExitStack() as stack:
+            with suppress(*_SOURCE_ERRORS):
+                local = stack.enter_context(closing(self._local.open(blob_id)))
+                reads.insert(0, partial(local.read))
+            if len(reads) <= 1:
+                return
+            for offset in range(0, census.size_bytes, BLOCK_SIZE_BYTES):
+                size_bytes = min(BLOCK_SIZE_BYTES, census.size_bytes - offset)
+                yield _read_from_any(reads, offset, size_bytes), size_bytes
 
     def build_fragment(
         self, census: Census, number: int, may_store: Callable[[], bool]
@@ -292,6 +309,15 @@ def _read_batches(
             return
         start += batch.handled_count
         yield dict(batch.blobs)
+
+
+def _read_from_any(
+    reads: Sequence[Callable[[int, int], bytes]], offset: int, size_bytes: int
+) -> bytes:
+    for read in reads[:-1]:
+        with suppress(*_SOURCE_ERRORS):
+            return read(offset, size_bytes)
+    return reads[-1](offset, size_bytes)
 
 
 def _wait_for(pending_read: PendingRead) -> bytes:

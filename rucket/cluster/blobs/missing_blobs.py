@@ -33,6 +33,7 @@ class WantedBlob:
         has_failed: Whether a transfer has failed. If so, all nodes are considered as sources.
         survey: The latest census of this blob or of a neighbor in its segment. It may be old, so it
             determines only the order of repairs and the estimate of the remaining bytes.
+        reported_s: When the blob was last reported as possibly unrecoverable.
     """
 
     blob_id: BlobId
@@ -42,6 +43,7 @@ class WantedBlob:
     missing_since_s: float | None = None
     has_failed: bool = False
     survey: Census | None = None
+    reported_s: float = float("-inf")
 
 
 class MissingBlobs(dict["BlobId", WantedBlob]):

@@ -20,7 +20,8 @@ each start, after the loss of a device, and every `COMPARISON_INTERVAL_S`. After
 it covers only the affected groups.
 
 Repair only adds files. A node keeps its fragment when the placement changes
-(`rucket.cluster.blobs.fragment_plan`), and deletes only a confirmed duplicate.
+(`rucket.cluster.blobs.fragment_plan`), and deletes only a confirmed duplicate. A damaged file stays
+in use, also as a source of its own repair, until its replacement is durable.
 
 Each step does a limited amount of work and returns its cost, which `rucket.jobs.repair` uses to
 limit the rate. Work that waits for disks and peers goes into a queue, which that job advances on
@@ -131,6 +132,8 @@ class RepairPorts:
         index: An index reader for exclusive use by repair.
         is_current: See `SurplusRemoval`.
         lock: Protects the state that transfers share. Required if several threads run transfers.
+        on_replaced: Takes the damaged copy of a blob out of use, once its replacement is durable.
+        on_unrecoverable: Receives each blob that the reachable nodes may be unable to supply.
     """
 
     local: ReplicaStore
@@ -142,6 +145,8 @@ class RepairPorts:
     clock: Clock
     is_current: Callable[[], bool] = lambda: True
     lock: Lock = field(default_factory=nullcontext)
+    on_replaced: Callable[[BlobId], None] = lambda _: None
+    on_unrecoverable: Callable[[BlobId], None] = lambda _: None
 
 
 class ReplicaRepairer:
@@ -171,6 +176,8 @@ class ReplicaRepairer:
         self._untried: dict[BlobId, None] = {}
         self._unopened: list[BlobId] = []
         self._removed: deque[BlobId] = deque()
+        self._reported_damaged: deque[BlobId] = deque()
+        self._damaged: set[BlobId] = set()
         self._suspected: deque[WantedBlob] = deque()
         self._comparison = BlobComparison(ports.local, ports.members, ports.index)
         self._needs_comparison = True
@@ -192,6 +199,10 @@ class ReplicaRepairer:
     def queue_repair(self, blob_id: BlobId) -> None:
         """Queues the repair of a blob whose file was removed. Thread-safe and non-blocking."""
         self._removed.append(blob_id)
+
+    def queue_replacement(self, blob_id: BlobId) -> None:
+        """Queues the replacement of a damaged local file. Thread-safe and non-blocking."""
+        self._reported_damaged.append(blob_id)
 
     def queue_check(self, blob_id: BlobId) -> None:
         """Queues a check of a blob that was not found on this node. Thread-safe and non-blocking.
@@ -262,6 +273,9 @@ class ReplicaRepairer:
         is_current = self._was_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
         is_at_end = self._read_log()
+        while self._reported_damaged:
+            self._damaged.add(blob_id := self._reported_damaged.popleft())
+            self._missing.setdefault(blob_id, WantedBlob(blob_id))
         while self._removed:
             blob_id = self._removed.popleft()
             self._missing.setdefault(blob_id, WantedBlob(blob_id))
@@ -325,7 +339,8 @@ class ReplicaRepairer:
 
     def _has_new_losses(self) -> bool:
         """Returns whether a file or a device was lost after the current pass had started."""
-        return bool(self._removed) or self._lost_devices != self._ports.local.lost_devices()
+        is_reported = bool(self._removed or self._reported_damaged)
+        return is_reported or self._lost_devices != self._ports.local.lost_devices()
 
     def _report_if_due(self) -> None:
         if self._ports.clock.monotonic_s() - self._reported_s >= _REPORT_INTERVAL_S:
@@ -436,7 +451,7 @@ class ReplicaRepairer:
         blob_id = wanted.blob_id
         if self._unlisted is not None:
             self._unlisted.exclude(blob_id)
-        if number is None:
+        if number is None or blob_id in self._damaged:
             self._missing[blob_id] = wanted
         elif number != REPLICA and self._needs_census(blob_id, number):
             self._comparison.record_irregular(blob_id)
@@ -469,6 +484,8 @@ class ReplicaRepairer:
 
     def _number_to_build(self, census: Census) -> int | None:
         members = self._ports.members
+        if census.blob_id in self._damaged and members.local_name in census.fragment_numbers:
+            return census.fragment_numbers[members.local_name]
         holders = holders_of(members.map, census.blob_id)
         return fragments_to_build(holders, census).get(members.local_name)
 
@@ -709,22 +726,25 @@ class ReplicaRepairer:
             return False
         if not is_wanted or self._is_stored_locally(census):
             del self._missing[blob_id]
+            self._damaged.discard(blob_id)
             return False
         self._missing[blob_id].missing_since_s = None
         is_degraded = census.spare_count < full_spare_count(
             blob_id, members.map.policy.replica_count
         )
         return members.local_name not in census.unreachable and (
-            members.is_rebalancing_enabled or is_degraded
+            members.is_rebalancing_enabled or is_degraded or blob_id in self._damaged
         )
 
     def _is_stored_locally(self, census: Census) -> bool:
         if coding_of(census.blob_id) is None:
-            return self._ports.members.local_name in census.fragment_numbers
+            is_stored = self._ports.members.local_name in census.fragment_numbers
+            return is_stored and census.blob_id not in self._damaged
         return self._number_to_build(census) is None
 
     def _record_unreadable(self, census: Census) -> None:
         wanted, now_s = self._missing[census.blob_id], self._ports.clock.monotonic_s()
+        self._report_unrecoverable(wanted)
         if not (census.is_lost and self._ports.is_current()):
             wanted.missing_since_s = None
         elif wanted.missing_since_s is None:
@@ -732,6 +752,12 @@ class ReplicaRepairer:
         elif now_s - wanted.missing_since_s >= LOST_AFTER_S:
             self._lost.add(census)
             del self._missing[census.blob_id]
+
+    def _report_unrecoverable(self, wanted: WantedBlob) -> None:
+        now_s = self._ports.clock.monotonic_s()
+        if now_s - wanted.reported_s >= RETRY_S and self._ports.is_current():
+            wanted.reported_s = now_s
+            self._ports.on_unrecoverable(wanted.blob_id)
 
     def _fetch_small(self, censuses: Sequence[Census]) -> Iterator[int]:
         stored = set((yield from self._fetcher.fetch_small(censuses)))
@@ -757,6 +783,7 @@ class ReplicaRepairer:
                     self._record_stored(census.blob_id, census.size_bytes)
                 else:
                     self._missing[census.blob_id].has_failed = True
+                    self._report_unrecoverable(self._missing[census.blob_id])
                     self._record_tried(census.blob_id)
             if self._is_outdated(unreachable):
                 self.queue.cancel_waiting()
@@ -773,7 +800,8 @@ class ReplicaRepairer:
         """
         members, blob_id = self._ports.members, census.blob_id
         cluster_map, number = members.map, self._number_to_build(census)
-        has_duplicate = members.local_name in census.fragment_numbers
+        is_held = members.local_name in census.fragment_numbers
+        has_duplicate = is_held and blob_id not in self._damaged
         with self._ports.lock:
             if number is None or (has_duplicate and not self._removal.is_settled()):
                 return False
@@ -795,6 +823,9 @@ class ReplicaRepairer:
         self.repaired_bytes += size_bytes
         del self._missing[blob_id]
         self._record_tried(blob_id)
+        if blob_id in self._damaged:
+            self._damaged.remove(blob_id)
+            self._ports.on_replaced(blob_id)
 
     def _record_tried(self, blob_id: BlobId) -> None:
         self._untried.pop(blob_id, None)

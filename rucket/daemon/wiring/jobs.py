@@ -22,6 +22,7 @@ from rucket.daemon.wiring.checkpoints import build_checkpoints
 from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.pacing import build_governor
+from rucket.daemon.wiring.refetch import build_refetch
 from rucket.daemon.wiring.regions import build_streams
 from rucket.daemon.wiring.replicas import (
     build_missing_replica_counter,
@@ -51,6 +52,7 @@ from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import GarbageMetrics
 from rucket.service.geo.rejoining import records_changes
+from rucket.service.suspect_blobs import SuspectQueue
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -119,6 +121,8 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             resources,
             ports.observers.repair,
             governor,
+            on_replaced=ports.devices.quarantine.retire_replaced,
+            on_unrecoverable=context.singleton(SuspectQueue).add,
         )
 
     references = ReferenceAudit(context, ports.is_scanner) if settings.database.is_enabled else None
@@ -136,7 +140,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         *replication,
     ]
     if settings.storage.scrub.enabled:
-        replace = None if repair is None else repair.repairer.queue_repair
+        replace = None if repair is None else repair.repairer.queue_replacement
         report_missing = None if repair is None else repair.repairer.queue_check
         scrubber = build_scrubber(
             settings,
@@ -168,11 +172,16 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             settings, ports, cluster.members, repair, throttle, governor, freshness
         )
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
-    if streams or context.index.read(records_changes):
+    has_history = context.index.read(records_changes)
+    if streams or has_history:
         jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.restrictions.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]
+    if streams:
+        refetch_jobs, loss_watch = build_refetch(settings, ports, throttle)
+        jobs += refetch_jobs
+        monitors.append(("loss-watch", loss_watch.run))
     return NodeJobs(jobs, monitors, streams, freshness)
 
 

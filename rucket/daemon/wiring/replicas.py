@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.jobs.throttle import Throttle
     from rucket.model.health import Health
+    from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
     from rucket.net.cluster.member_identity import MemberIdentity
     from rucket.net.http.server import HttpServer
@@ -252,6 +253,9 @@ def build_replica_repair(
     resources: JobResources,
     create_metrics: Callable[..., RepairMetrics] = RepairMetrics,
     governor: Governor | None = None,
+    *,
+    on_replaced: Callable[[BlobId], None] = lambda _: None,
+    on_unrecoverable: Callable[[BlobId], None] = lambda _: None,
 ) -> ReplicaParts:
     """Builds the jobs that repair missing replicas and remove surplus replicas.
 
@@ -273,6 +277,8 @@ def build_replica_repair(
         clock=resources.host.clock,
         is_current=is_current,
         lock=resources.threads.lock(),
+        on_replaced=on_replaced,
+        on_unrecoverable=on_unrecoverable,
     )
     repairer = ReplicaRepairer(ports)
     surplus_remover = SurplusReplicaRemover(

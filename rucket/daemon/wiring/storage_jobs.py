@@ -38,6 +38,7 @@ from rucket.observe.job_metrics import (
 from rucket.observe.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
 from rucket.service.s3.lifecycle_rules import DAY_MS
+from rucket.service.suspect_blobs import SuspectQueue
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.compactor import Compactor
@@ -163,6 +164,7 @@ def build_scrubber(
         else 0.0,
         index_repair=index_repair,
         scans_rows=scans_rows,
+        report_losses=context.singleton(SuspectQueue).record if settings.geo.is_enabled else None,
     )
     scrub, views = settings.storage.scrub, DeviceWatch(directory.root, resources.disk)
     pace = ScrubPace(

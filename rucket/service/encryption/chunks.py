@@ -17,6 +17,7 @@ from rucket.model.errors import CorruptionError
 from rucket.service.encryption.key_ring import NONCE_SIZE_BYTES, DataKey, derive
 
 if TYPE_CHECKING:
+    from rucket.model.records import Stream
     from rucket.ports.disk import Buffer
     from rucket.service.reading import ByteSpan
 
@@ -114,6 +115,23 @@ class StreamSealer:
         else:
             self._buffered = bytes(plain[start:])
         return pieces
+
+
+def reseal(data_key: DataKey, stream: Stream, offset: int, plain: Buffer) -> memoryview:
+    """Reproduces the chunks that begin at `offset` in an existing encrypted stream.
+
+    The nonces are those of the original chunks, so `plain` must be the original plaintext. The
+    caller must discard the result if the plaintext turns out to be different.
+    """
+    cipher, chunk_size_bytes = _StreamCipher(data_key, stream.stream_id), data_key.chunk_size_bytes
+    step, last = chunk_size_bytes - TAG_SIZE_BYTES, chunk_count(stream.size_bytes, chunk_size_bytes)
+    view = memoryview(plain)
+    sealed = memoryview(bytearray(stream_size_bytes(len(view), chunk_size_bytes)))
+    for number in range(chunk_count(len(view), chunk_size_bytes)):
+        index, chunk = offset // chunk_size_bytes + number, sealed[number * chunk_size_bytes :]
+        piece = view[number * step : (number + 1) * step]
+        cipher.seal_into(index, index + 1 == last, piece, chunk[:chunk_size_bytes])
+    return sealed
 
 
 class StreamOpener:

@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Final, NoReturn
 import msgspec
 
 from rucket import removal
-from rucket.model.errors import ConditionalRequestConflict, MissingBlobError
+from rucket.model.errors import ConditionalRequestConflict, CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
+from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.commands import MoveContent
 from rucket.state.object_versions import find_version
 
@@ -134,8 +135,10 @@ async def copy_extent(
             work = BlockingWork(context.tasks, "copy blob", None, copy.step)
             size_bytes = await work.result()
             await context.tasks.sleep(pause_after(size_bytes))
-    except BaseException:
+    except BaseException as error:
         context.tasks.spawn(_abort_copy(context, copy, work), "abort copy")
+        if isinstance(error, FileNotFoundError | CorruptionError):
+            report_unreadable(context, Content(extents=(extent,)))
         raise
     context.new_blobs.add(copy.blob_id, begun_hlc)
     return Extent(copy.blob_id, extent.size_bytes)

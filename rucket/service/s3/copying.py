@@ -22,12 +22,13 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
 from rucket.model.encryption import has_md5_etag, hides_content, streams_of
-from rucket.model.errors import ConditionalRequestConflict, MissingBlobError
+from rucket.model.errors import ConditionalRequestConflict, CorruptionError, MissingBlobError
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
 from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part, VersionName
@@ -35,6 +36,7 @@ from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import prefetch
 from rucket.service.reading import (
     ByteSpan,
+    ContentStream,
     Piece,
     blob_spans,
     open_content,
@@ -46,6 +48,7 @@ from rucket.service.s3.objects import StoredObject, metadata_for_rules
 from rucket.service.s3.quota_checks import check_object_fits, check_part_fits
 from rucket.service.s3.stored_payload import StoredPayload
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
+from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.commands import PutObject, WriteCondition
 from rucket.state.outcomes import Committed
 from rucket.state.placement import placement_group
@@ -388,6 +391,9 @@ class _SourceReader:
         except FileNotFoundError as error:
             self._record_missing(content, error)
             return False
+        except CorruptionError:
+            report_unreadable(context, content)
+            raise
         return True
 
     async def payload(
@@ -407,10 +413,16 @@ class _SourceReader:
         except FileNotFoundError as error:
             self._record_missing(content, error)
             return None
+        except CorruptionError:
+            report_unreadable(context, content)
+            raise
+        if isinstance(body, ContentStream):
+            body.on_damage(partial(report_unreadable, context, content))
         return StoredPayload(body, span.size_bytes, hashers)
 
     def _record_missing(self, content: Content, error: FileNotFoundError) -> None:
         blob_ids = {extent.blob_id for extent in content.extents}
         if blob_ids & self._missing_blob_ids:
+            report_unreadable(self.context, content)
             raise MissingBlobError("the copy source", error) from error
         self._missing_blob_ids |= blob_ids

@@ -14,6 +14,7 @@ from rucket.model import imported_ids
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.errors import (
     ConditionalRequestConflict,
+    CorruptionError,
     InvalidObjectState,
     MissingBlobError,
     NoSuchKey,
@@ -32,6 +33,7 @@ from rucket.service.s3.admission import WritePlan, readmit
 from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, ingest
 from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
+from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.archives import is_archived
 from rucket.state.authorization_epoch import STALE_AUTHORIZATION
 from rucket.state.commands import DeleteCondition, DeleteObject, PutObject, WriteCondition
@@ -319,9 +321,15 @@ async def _open_object(
         except FileNotFoundError as error:
             blob_ids = {extent.blob_id for extent in content.extents}
             if blob_ids & missing_blob_ids or len(missing_blob_ids) >= OPEN_ATTEMPTS_MAX:
+                report_unreadable(context, content)
                 raise MissingBlobError("the requested object", error) from error
             missing_blob_ids |= blob_ids
             continue
+        except CorruptionError:
+            report_unreadable(context, content)
+            raise
+        if isinstance(body, ContentStream):
+            body.on_damage(partial(report_unreadable, context, content))
         return OpenObject(metadata, span, body)
 
 

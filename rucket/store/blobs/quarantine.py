@@ -1,12 +1,13 @@
-"""Quarantine for damaged blobs, which hides them from requests and keeps them for inspection.
+"""Quarantine for damaged blobs, which keeps them for inspection.
 
 ::
 
-    quarantine/ID         the blob file, renamed from its original location
+    quarantine/ID         the damaged blob file
     quarantine/ID.json    the damage report, written first
 
-Reads of the object then fail immediately, because the blob is missing. Renaming the file back
-restores the previous state, in which blocks with valid checksums can be read.
+If other nodes or regions can replace the blob, `preserve` leaves it in use, because its intact
+blocks may be needed for reads and for the repair itself. Otherwise, `isolate` moves the file, and
+reads of the object fail immediately. Renaming the file back restores the previous state.
 """
 
 from __future__ import annotations
@@ -16,20 +17,23 @@ import posixpath
 from typing import TYPE_CHECKING
 
 from rucket import removal
-from rucket.model.errors import DeviceError
+from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
+from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
+from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.small_documents import list_directory_or_empty, rewrite_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.model.names import BlobId
+    from rucket.ports.blobs import BlobSource
     from rucket.ports.disk import Disk
     from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 
 _REPORT_SUFFIX = ".json"
+_READ_SIZE_BYTES = 1024 * 1024
 
 
 class FileQuarantine:
@@ -58,24 +62,85 @@ class FileQuarantine:
             FileNotFoundError: The blob no longer exists. No files are left behind.
             StorageFullError, DeviceError: The move failed, and the blob is still in place.
         """
+        return self._store(blob_id, report, self._move)
+
+    def preserve(self, blob_id: BlobId, report: bytes) -> str:
+        """Like `isolate`, but the blob also stays in its place."""
+        return self._store(blob_id, report, self._copy)
+
+    def blob_ids(self) -> list[BlobId]:
+        """Returns the blobs in this quarantine."""
+        found = []
+        for name in list_directory_or_empty(self._disk, self._directory):
+            if len(name) == 2 * ID_SIZE_BYTES:
+                with contextlib.suppress(ValueError):  # Rucket did not create this file.
+                    found.append(BlobId(bytes.fromhex(name)))
+        return found
+
+    def has_intact_copy(self, blob_id: BlobId) -> bool:
+        """Returns whether the device has a copy of a blob that passes all checksums."""
+        stores = *self._record_stores(blob_id), self._blobs.files
+        return any(_is_intact(store, blob_id) for store in stores)
+
+    def retire_damaged(self, blob_id: BlobId) -> None:
+        """Moves the device's damaged copies of a blob into quarantine, and keeps any report."""
+        target = posixpath.join(self._directory, blob_id.hex())
+        for store in (*self._record_stores(blob_id), self._blobs.files):
+            if _is_intact(store, blob_id) is False:
+                self._disk.make_directory(self._directory)
+                with contextlib.suppress(FileNotFoundError):
+                    if isinstance(store, FileBlobs):
+                        self._move_file(blob_id, target)
+                    else:
+                        self._extract_record(store, blob_id, target)
+
+    def _store(self, blob_id: BlobId, report: bytes, place: Callable[[BlobId, str], None]) -> str:
         self._disk.make_directory(self._directory)
         target = posixpath.join(self._directory, blob_id.hex())
         rewrite_file(self._disk, target + _REPORT_SUFFIX, report)
         try:
-            self._move(blob_id, target)
+            place(blob_id, target)
         except FileNotFoundError:
             self._disk.remove(target + _REPORT_SUFFIX)
             raise
         return target
 
+    def _record_stores(self, blob_id: BlobId) -> tuple[MirroredBlobs | PackedBlobs, ...]:
+        """Returns the stores that `DeviceBlobs.open` searches before it tries a separate file."""
+        is_packed = isinstance(blob_origin(blob_id), PackedOrigin)
+        return (self._blobs.mirrors, self._blobs.packed) if is_packed else ()
+
+    def _copy(self, blob_id: BlobId, target: str) -> None:
+        for store in self._record_stores(blob_id):
+            with contextlib.suppress(FileNotFoundError):
+                self._replace_target(target, store.salvage(blob_id))
+                return
+        # A second name takes no space, and keeps the file after its replacement has been renamed.
+        with contextlib.closing(self._disk.open(self._blobs.files.path(blob_id))) as file:
+            self._remove_target(target)
+            file.link(target)
+        self._disk.sync_directory(self._directory)
+
+    def _remove_target(self, target: str) -> None:
+        """Removes an earlier copy, which may be a second name of a file that is in use."""
+        with contextlib.suppress(FileNotFoundError):
+            self._disk.remove(target)
+
+    def _replace_target(self, target: str, data: bytes) -> None:
+        rewrite_file(self._disk, target, data)
+        self._disk.sync_directory(self._directory)
+
     def _move(self, blob_id: BlobId, target: str) -> None:
-        if isinstance(blob_origin(blob_id), PackedOrigin):
-            # Search in the same order as `DeviceBlobs.open`, which tries a separate file last.
-            for store in (self._blobs.mirrors, self._blobs.packed):
-                with contextlib.suppress(FileNotFoundError):
-                    self._extract_record(store, blob_id, target)
-                    return
+        for store in self._record_stores(blob_id):
+            with contextlib.suppress(FileNotFoundError):
+                self._extract_record(store, blob_id, target)
+                return
+        self._move_file(blob_id, target)
+
+    def _move_file(self, blob_id: BlobId, target: str) -> None:
         source = self._blobs.files.path(blob_id)
+        self._disk.open(source).close()
+        self._remove_target(target)  # A rename between two names of one file does nothing.
         self._disk.rename(source, target)
         self._disk.sync_directory(self._directory)
         self._disk.sync_directory(posixpath.dirname(source))
@@ -83,9 +148,21 @@ class FileQuarantine:
     def _extract_record(
         self, packed: MirroredBlobs | PackedBlobs, blob_id: BlobId, target: str
     ) -> None:
-        rewrite_file(self._disk, target, packed.salvage(blob_id))
-        self._disk.sync_directory(self._directory)
+        self._replace_target(target, packed.salvage(blob_id))
         removal.remove_quarantined_record(self._disk, packed, blob_id, target)
+
+
+def _is_intact(store: BlobSource, blob_id: BlobId) -> bool | None:
+    """Returns whether a copy passes all checksums, or None if there is no copy to examine."""
+    try:
+        with contextlib.closing(store.open(blob_id)) as reader:
+            for offset in range(0, reader.size_bytes, _READ_SIZE_BYTES):
+                reader.read(offset, min(_READ_SIZE_BYTES, reader.size_bytes - offset))
+    except CorruptionError:
+        return False
+    except (FileNotFoundError, DeviceError):
+        return None
+    return True
 
 
 class NodeQuarantine:
@@ -113,7 +190,34 @@ class NodeQuarantine:
 
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
         """See `FileQuarantine.isolate`."""
+        return self._quarantine_of(blob_id).isolate(blob_id, report)
+
+    def preserve(self, blob_id: BlobId, report: bytes) -> str:
+        """See `FileQuarantine.preserve`."""
+        return self._quarantine_of(blob_id).preserve(blob_id, report)
+
+    def blob_ids(self) -> list[BlobId]:
+        """Returns the blobs in the quarantines of all devices."""
+        found = []
+        for quarantine in self._quarantines.values():
+            with contextlib.suppress(DeviceError):  # Skip lost devices.
+                found += quarantine.blob_ids()
+        return found
+
+    def retire_replaced(self, blob_id: BlobId) -> None:
+        """Takes the damaged copies of a blob out of use, if this node also has an intact copy.
+
+        A replacement may have been stored on another device or in another form. The damaged copy
+        would then hide the replacement from reads.
+        """
+        quarantines = self._quarantines.values()
+        if any(each.has_intact_copy(blob_id) for each in quarantines):
+            for quarantine in quarantines:
+                with contextlib.suppress(DeviceError, StorageFullError):  # The next scrub retries.
+                    quarantine.retire_damaged(blob_id)
+
+    def _quarantine_of(self, blob_id: BlobId) -> FileQuarantine:
         quarantine = self._quarantines.get(self._device_of(blob_id))
         if quarantine is None:  # The ID refers to a device that has been removed.
             raise FileNotFoundError(f"blob {blob_id.hex()} does not exist")
-        return quarantine.isolate(blob_id, report)
+        return quarantine

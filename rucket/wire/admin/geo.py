@@ -54,8 +54,9 @@ class GeoAdmin:
         token = request.query_params.get("token")
         return json_response(reports.view_comparison(self._context, token))
 
-    async def _verify(self, _request: Request) -> Response:
-        return json_response({"token": await reports.request_comparison(self._context)})
+    async def _verify(self, request: Request) -> Response:
+        payload = decode_document(await request.body() or b"{}", reports.VerifyRequest)
+        return json_response({"token": await reports.request_comparison(self._context, payload)})
 
     async def _resolve(self, request: Request) -> Response:
         payload = decode_document(await request.body(), reports.ResolveRequest)

@@ -349,6 +349,19 @@ async def _regions_are_found_equal(regions: QuietRegions) -> None:
         await wait_for(regions.sleep, lambda: view_comparison(context, token).result == "equal")
 
 
+@_in_regions(JobName.REGION_REFETCH)
+async def _lost_blob_is_fetched_from_another_region(regions: QuietRegions) -> None:
+    await regions.do("eu", "PUT /bucket")
+    await regions.request("eu", "PUT /bucket/key", "data" * 5000)
+    await regions.agree()
+    lost = _rows(regions, "us", Table.BLOB_REFERENCES)[0]
+    with regions.regions["us"].onlooker() as context:
+        await context.tasks.run_blocking(context.blobs.delete, lost)
+        await request_comparison(context)
+    await wait_for(regions.sleep, lambda: lost not in _rows(regions, "us", Table.BLOB_REFERENCES))
+    assert (await regions.request("us", "GET /bucket/key")).body == b"data" * 5000
+
+
 @_in_regions(JobName.HISTORY)
 async def _old_conflict_expires(regions: QuietRegions) -> None:
     await regions.do("eu", "PUT /bucket")

@@ -50,6 +50,13 @@ class Shelf:
         self.reports[blob_id] = report
         return f"quarantine/{blob_id.hex()}"
 
+    def preserve(self, blob_id: BlobId, report: bytes) -> str:
+        self.reports[blob_id] = report
+        return f"quarantine/{blob_id.hex()}"
+
+    def blob_ids(self) -> list[BlobId]:
+        return list(self.reports)
+
 
 class Watcher:
     """Stands for `ScrubMetrics`, and remembers."""

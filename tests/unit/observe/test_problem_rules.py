@@ -63,6 +63,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "BlobsLost": [("repair_unrecoverable_blobs", 0, 1)],
     "RegionBehind": [("replication_lag_seconds", 300, 301)],
     "RegionsDiffer": [("region_comparison_differences", 0, 1)],
+    "RegionDataLost": [("region_lost_versions", 0, 1)],
     "RegionComparisonOverdue": [("region_comparison_timestamp_seconds", _NOW_S - 2 * _DAY_S, 0)],
     "RegionClockWrong": [("hlc_ahead_seconds", 1, 1), ("hlc_waits_total", 0, 1)],
     "BucketReplicationBehind": [("bucket_replication_lag_seconds", 900, 901)],

@@ -90,6 +90,11 @@ JOB_TEXTS: Final = {
         "Compares this region with the other regions, and repairs the differences.",
         "While the job is paused, differences go unnoticed and deletion records accumulate.",
     ),
+    "region-refetch": JobText(
+        "Finds object data that this region has lost, and fetches it from other regions.",
+        "While the job is paused, lost objects stay unreadable and `rucket geo verify` cannot "
+        "finish.",
+    ),
     "history": JobText(
         "Removes obsolete deletion records. Also removes old object versions that lost a write "
         "conflict.",

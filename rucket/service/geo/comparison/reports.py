@@ -12,6 +12,8 @@ from rucket.model.errors import InvalidRequest
 from rucket.model.hlc import physical_ms_of
 from rucket.service.geo.comparison.notes import commit_notes, is_outdated, pair_state, trigger_note
 from rucket.service.geo.comparison.responder import unavailability
+from rucket.service.geo.refetch.status import RegionData, request_checks, view_data
+from rucket.service.suspect_blobs import supports_refetch
 
 if TYPE_CHECKING:
     from rucket.model.comparison_messages import PassReport
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
 _RESOLUTION_VALID_MS: Final = 60 * 60 * 1000
 _TOKEN_LENGTH_MAX: Final = 20
+_DATA_SUFFIX: Final = "-data"
 
 
 @enum.unique
@@ -68,11 +71,28 @@ class PeerComparison(msgspec.Struct, frozen=True):
 
 
 class ComparisonView(msgspec.Struct, frozen=True):
-    """The comparison of this region with all of its peers."""
+    """The comparison of this region with all of its peers.
+
+    Attributes:
+        data: The state of the object data in every region, starting with this region.
+    """
 
     region: str
     result: ComparisonResult
     regions: tuple[PeerComparison, ...]
+    data: tuple[RegionData, ...] = ()
+
+
+class VerifyRequest(msgspec.Struct, frozen=True):
+    """The options of a comparison.
+
+    Attributes:
+        data: Whether every region also reads its stored data and checks the digests.
+        max_bytes_per_s: The read rate limit in each region, or 0 for no limit.
+    """
+
+    data: bool = False
+    max_bytes_per_s: Annotated[int, msgspec.Meta(ge=0, le=2**62)] = 0
 
 
 class ResolveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -84,14 +104,26 @@ class ResolveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     version_id: str = ""
 
 
-async def request_comparison(context: ServiceContext) -> str:
+async def request_comparison(context: ServiceContext, request: VerifyRequest | None = None) -> str:
     """Starts a comparison with every peer, and returns the token for `view_comparison`.
 
     Raises:
-        InvalidRequest: No other regions are configured.
+        InvalidRequest: No other regions are configured, or the data cannot be checked yet.
     """
     _check_regions(context)
-    return str(await commit_notes(context, trigger_note(context)))
+    rate = request.max_bytes_per_s if request is not None and request.data else None
+    if rate is not None and not context.index.read(supports_refetch):
+        raise InvalidRequest(
+            "This region cannot check its stored data, because its cluster version is too old. "
+            "Finalize the upgrade first."
+        )
+    return await _start(context, None, rate)
+
+
+async def _start(context: ServiceContext, resolution: Resolution | None, rate: int | None) -> str:
+    hlc = await commit_notes(context, trigger_note(context, resolution))
+    await request_checks(context, hlc, rate)
+    return str(hlc) if rate is None else f"{hlc}{_DATA_SUFFIX}"
 
 
 async def request_resolution(context: ServiceContext, request: ResolveRequest) -> str:
@@ -107,7 +139,7 @@ async def request_resolution(context: ServiceContext, request: ResolveRequest) -
     expires_ms = context.clock.wall_ms() + _RESOLUTION_VALID_MS
     scope = request.bucket, request.key, request.version_id
     resolution = Resolution(request.action == "keep", *scope, expires_ms)
-    return str(await commit_notes(context, trigger_note(context, resolution)))
+    return await _start(context, resolution, None)
 
 
 def view_comparison(context: ServiceContext, token: str | None = None) -> ComparisonView:
@@ -117,19 +149,49 @@ def view_comparison(context: ServiceContext, token: str | None = None) -> Compar
         InvalidRequest: No other regions are configured, or the token is malformed.
     """
     _check_regions(context)
-    if token is not None and not (token.isdecimal() and len(token) <= _TOKEN_LENGTH_MAX):
+    digits = "0" if token is None else token.removesuffix(_DATA_SUFFIX)
+    if not (digits.isdecimal() and len(digits) <= _TOKEN_LENGTH_MAX):
         raise InvalidRequest("The token is malformed. Use the token from POST /_geo/verify.")
-    settings, since_hlc = context.settings, int(token or 0)
+    settings, since_hlc, reads_data = context.settings, int(digits), token not in (None, digits)
     with context.index.snapshot() as snapshot:
-        peers = [view_peer(snapshot, settings, name, since_hlc) for name in settings.other_regions]
+        local, *others = data = [
+            view_data(snapshot, settings, name, since_hlc, reads_data=reads_data)
+            for name in (settings.region, *settings.other_regions)
+        ]
+        peers = [
+            _with_data(_view_rows(snapshot, settings, each.name, since_hlc), local, each)
+            for each in others
+        ]
     result = min((each.result for each in peers), key=list(ComparisonResult).index)
-    return ComparisonView(settings.region, result, tuple(peers))
+    return ComparisonView(settings.region, result, tuple(peers), tuple(data))
 
 
-def view_peer(
-    snapshot: Snapshot, settings: ServiceSettings, name: str, since_hlc: int = 0
+def view_peer(snapshot: Snapshot, settings: ServiceSettings, name: str) -> PeerComparison:
+    """Returns the last comparison with a peer."""
+    data = (view_data(snapshot, settings, each) for each in (settings.region, name))
+    return _with_data(_view_rows(snapshot, settings, name, 0), *data)
+
+
+def _with_data(view: PeerComparison, *regions: RegionData) -> PeerComparison:
+    """Equal rows make two regions equal only if both regions also have the data of those rows."""
+    reason = "; ".join(filter(None, (view.reason, *(each.reason for each in regions))))
+    lost_count = sum(each.lost for each in regions)
+    result = view.result
+    if result not in (ComparisonResult.RUNNING, ComparisonResult.UNKNOWN):
+        if any(each.is_running for each in regions):
+            result = ComparisonResult.RUNNING
+        elif lost_count:
+            result = ComparisonResult.DIFFERENT
+        elif result is ComparisonResult.EQUAL and any(each.is_unknown for each in regions):
+            result = ComparisonResult.UNKNOWN
+    unrepaired = view.unrepaired + lost_count
+    return msgspec.structs.replace(view, result=result, reason=reason, unrepaired=unrepaired)
+
+
+def _view_rows(
+    snapshot: Snapshot, settings: ServiceSettings, name: str, since_hlc: int
 ) -> PeerComparison:
-    """Returns the last comparison with a peer, ignoring passes that began before `since_hlc`."""
+    """Returns the last comparison of the rows, ignoring passes that began before `since_hlc`."""
     state = pair_state(snapshot, name)
     obstacle = state.obstacle if state.obstacle and state.obstacle.hlc >= since_hlc else None
     failure = unavailability(snapshot, settings.region)

@@ -15,10 +15,13 @@ from rucket.model.comparison_messages import (
     Verdicts,
 )
 from rucket.model.errors import RegionRejectedError
+from rucket.model.refetch_messages import DataRead
 from rucket.ports.jobs import JobName
 from rucket.service.geo.comparison.notes import latest_trigger, pair_state, recorded_horizon
 from rucket.service.geo.comparison.ranges import ROWS_PER_RANGE, read_page
 from rucket.service.geo.comparison.verdicts import assess_offer
+from rucket.service.geo.refetch.serving import serve_data
+from rucket.service.geo.refetch.status import data_status, describe_loss
 from rucket.state.entities import supports_entities
 from rucket.state.job_controls import read_job_controls
 from rucket.state.rows import applied_position
@@ -41,6 +44,8 @@ async def respond_to_comparison(context: ServiceContext, request: CompareRequest
     """
     if context.cluster is not None:
         await context.cluster.read_barrier()
+    if isinstance(request.query, DataRead):
+        return CompareReply(context.settings.region, b"", await serve_data(context, request.query))
     reply = partial(_reply, context, request)
     if context.offloading_index is not None:
         return await context.tasks.run_blocking(context.offloading_index.read, reply)
@@ -71,7 +76,12 @@ def _reply(context: ServiceContext, request: CompareRequest, snapshot: Snapshot)
             report = None if report_hlc == query.known_hlc else state.outbound
             trigger = latest_trigger(snapshot)
             horizon = recorded_horizon(snapshot, context.settings)
-            body = PeerStatus(*applied_position(snapshot), trigger, report_hlc, report, horizon)
+            data = data_status(snapshot, context.settings, request.region)
+            if data is not None and data.lost_count and not query.reads_data_status:
+                # The requester would report the regions as equal, and permit its own removal.
+                raise RegionRejectedError(describe_loss(context.settings.region, data))
+            position = applied_position(snapshot)
+            body = PeerStatus(*position, trigger, report_hlc, report, horizon, data=data)
         case RangeDigest():
             page = read_page(snapshot, query.range, _FINGERPRINTS_MAX, sealing_key)
             is_equal = page.digest == query.digest
@@ -80,4 +90,6 @@ def _reply(context: ServiceContext, request: CompareRequest, snapshot: Snapshot)
             body = Verdicts(
                 assess_offer(snapshot, query, context.clock.wall_ms(), context.settings)
             )
+        case DataRead():
+            raise AssertionError("data is not served from a snapshot")
     return CompareReply(context.settings.region, state.incarnation, body)

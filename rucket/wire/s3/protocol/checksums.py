@@ -24,10 +24,7 @@ combined across parts. Source: S3 User Guide, "Checking object integrity".
 from __future__ import annotations
 
 import binascii
-import hashlib
-import zlib
-from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import awscrt.checksums  # type: ignore[import-untyped]
 import msgspec
@@ -35,6 +32,8 @@ import msgspec
 from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.errors import BadDigest, InvalidRequest
 from rucket.model.records import Checksum
+from rucket.service.checksum_hashers import Hasher as Hasher  # noqa: PLC0414 -- re-exported
+from rucket.service.checksum_hashers import new_hasher as new_hasher  # noqa: PLC0414 -- likewise
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -49,70 +48,11 @@ _TRAILER = "x-amz-trailer"
 _SDK_ALGORITHM = "x-amz-sdk-checksum-algorithm"
 _DECLARING_HEADERS = frozenset({*_ALGORITHM_OF_HEADER, _TRAILER, _SDK_ALGORITHM})
 _OTHER_HEADERS = frozenset({"algorithm", "mode", "type"})
-_COPY_CHUNK_BYTES = 64 * 1024
 _CRC_COMBINATIONS: dict[ChecksumAlgorithm, Callable[[int, int, int], int]] = {
     ChecksumAlgorithm.CRC32: awscrt.checksums.combine_crc32,
     ChecksumAlgorithm.CRC32C: awscrt.checksums.combine_crc32c,
     ChecksumAlgorithm.CRC64NVME: awscrt.checksums.combine_crc64nvme,
 }
-
-
-class Hasher(Protocol):
-    """Computes a checksum incrementally."""
-
-    def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        """Adds the next bytes."""
-
-    def digest(self) -> bytes:
-        """Returns the checksum of all bytes so far. A CRC is big-endian."""
-
-
-class _CrcHasher(msgspec.Struct, eq=False):
-    compute: Callable[[bytes | bytearray | memoryview, int], int]
-    size_bytes: int
-    value: int = 0
-
-    def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        self.value = self.compute(data, self.value)
-
-    def digest(self) -> bytes:
-        return self.value.to_bytes(self.size_bytes, "big")
-
-
-class _XxHasher:
-    """An xxHash hasher. awscrt accepts only ``bytes``, so data is copied in cache-sized chunks."""
-
-    __slots__ = ("_hash",)
-
-    def __init__(self, new_hash: Callable[[], awscrt.checksums.XXHash]) -> None:
-        self._hash = new_hash()
-
-    def update(self, data: bytes | bytearray | memoryview, /) -> None:
-        view = memoryview(data)
-        for start in range(0, len(view), _COPY_CHUNK_BYTES):
-            self._hash.update(bytes(view[start : start + _COPY_CHUNK_BYTES]))
-
-    def digest(self) -> bytes:
-        return bytes(self._hash.finalize())
-
-
-_NEW_HASHERS: dict[ChecksumAlgorithm, Callable[[], Hasher]] = {
-    ChecksumAlgorithm.CRC32: partial(_CrcHasher, zlib.crc32, 4),
-    ChecksumAlgorithm.CRC32C: partial(_CrcHasher, awscrt.checksums.crc32c, 4),
-    ChecksumAlgorithm.CRC64NVME: partial(_CrcHasher, awscrt.checksums.crc64nvme, 8),
-    ChecksumAlgorithm.SHA1: partial(hashlib.sha1, usedforsecurity=False),
-    ChecksumAlgorithm.SHA256: hashlib.sha256,
-    ChecksumAlgorithm.SHA512: hashlib.sha512,
-    ChecksumAlgorithm.MD5: partial(hashlib.md5, usedforsecurity=False),
-    ChecksumAlgorithm.XXHASH64: partial(_XxHasher, awscrt.checksums.XXHash.new_xxhash64),
-    ChecksumAlgorithm.XXHASH3: partial(_XxHasher, awscrt.checksums.XXHash.new_xxhash3_64),
-    ChecksumAlgorithm.XXHASH128: partial(_XxHasher, awscrt.checksums.XXHash.new_xxhash3_128),
-}
-
-
-def new_hasher(algorithm: ChecksumAlgorithm) -> Hasher:
-    """Creates a hasher for `algorithm`."""
-    return _NEW_HASHERS[algorithm]()
 
 
 class DeclaredChecksum(msgspec.Struct, frozen=True):

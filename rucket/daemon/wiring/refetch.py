@@ -1,0 +1,45 @@
+"""Builds the jobs that find lost object data and fetch that data from other regions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.jobs.region_refetch.fetcher import CONCURRENCY, RefetchJob
+from rucket.jobs.region_refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
+from rucket.jobs.region_refetch.watch import LossWatch
+from rucket.jobs.throttle import Throttle
+from rucket.observe.refetch_metrics import RefetchMetrics
+from rucket.service.geo.refetch.fetching import VersionFetcher
+from rucket.service.geo.refetch.sources import DataSources
+from rucket.store.blobs.device_flags import DeviceFlag
+
+if TYPE_CHECKING:
+    from rucket.config.settings import Settings
+    from rucket.daemon.wiring.job_ports import JobPorts
+    from rucket.jobs.runner import Job
+
+
+def build_refetch(
+    settings: Settings, ports: JobPorts, throttle: Throttle
+) -> tuple[list[Job], LossWatch]:
+    """Builds the jobs and the monitor of a region that has peers."""
+    context, resources, devices = ports.context, ports.resources, ports.devices
+    metrics, peers = RefetchMetrics(), resources.connect_regions()
+    bandwidth = Throttle(context.clock, resources.threads, settings.geo.max_bytes_per_s)
+    transfers = resources.create_tasks(CONCURRENCY, is_awaited=False)
+    sources = DataSources(context, transfers, peers, bandwidth.pause_s)
+    readers = resources.create_tasks(3)
+
+    def describe_devices() -> str:
+        if ports.cluster is not None:
+            return ""
+        lost = [each for each in devices.by_number if devices.flags.has(each, DeviceFlag.LOST)]
+        return f"{lost} {len(devices.forgotten)}"
+
+    jobs = [
+        RefetchJob(context, VersionFetcher(context, sources), metrics).job(),
+        SuspectSearch(context, readers).job(),
+        PresenceCheck(context, readers).job(),
+        DigestCheck(context, readers, throttle).job(),
+    ]
+    return jobs, LossWatch(context, metrics, describe_devices)

@@ -1,0 +1,1 @@
+"""Finds object data that this region has lost, and fetches that data from other regions."""

@@ -1,0 +1,159 @@
+"""A damaged replica or fragment stays in use until its replacement is durable."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from rucket.cluster.blobs.replica_readers import LocalBlobs
+from rucket.cluster.blobs.replica_repair import ReplicaRepairer
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
+from rucket.cluster.erasure import Profile, coder_for
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.blob_scrubbing import HeldBlobs
+from rucket.jobs.scrubbing import Scrubber, ScrubPace
+from rucket.model.errors import CorruptionError
+from rucket.runtime.system import SystemRandom
+from rucket.store.blobs.blob_ids import new_coded_blob_id
+from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
+from tests.unit.cluster.blobs.test_rebuilding import damage
+from tests.unit.cluster.keeping import Keeping
+from tests.unit.cluster.loopback_cluster import read, running_cluster, write
+from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
+
+SIZE_BYTES = 3 * 1024 * 1024
+DATA = random.Random(0).randbytes(SIZE_BYTES)
+REPLICAS = Redundancy(level=DurabilityLevel.DURABLE, fragments=None)
+
+
+class Holder(Keeping):
+    """The last node of a cluster, with its scrubber and its quarantine."""
+
+    def __init__(self, cluster, root):
+        self.directory, self.unrecoverable = root / "quarantine", []
+        device = cluster.nodes[-1].own._devices[0].blobs
+        quarantines = {0: FileQuarantine(OsDisk(), device, str(self.directory))}
+        self.quarantine = NodeQuarantine(lambda _: 0, quarantines)
+        self.world = ScrubWorld(is_member=True)
+        super().__init__(cluster, root)
+
+    def start(self):
+        return ReplicaRepairer(
+            replace(
+                super().start()._ports,
+                on_replaced=self.quarantine.retire_replaced,
+                on_unrecoverable=self.unrecoverable.append,
+            )
+        )
+
+    def refer_to(self, blob_id, size_bytes=SIZE_BYTES):
+        self.put("key", blob_id, size_bytes)
+        self.world.put_naming("key", blob_id, size_bytes)
+        self.run()
+
+    def scrubber(self):
+        ports = replace(
+            self.world.scrubber()._ports,
+            blobs=LocalBlobs(self.own, needs_complete_blobs=False),
+            whole_blobs=LocalBlobs(self.own, needs_complete_blobs=True),
+            held=HeldBlobs(self.world.world.index, self.own.list_ids),
+            quarantine=self.quarantine,
+            replace=self.repairer.queue_replacement,
+        )
+        return Scrubber(ports, ScrubPace(CYCLE_S, BYTES_PER_S_MAX))
+
+    def scrub(self):
+        self.world.cycle(self.scrubber())
+
+    def repair(self):
+        for _ in range(200):  # A failing repair would be retried forever.
+            self.repairer.step()
+
+
+def store_fragments(holder):
+    blob_id, coder = new_coded_blob_id(0, 2, 2, SystemRandom()), coder_for(Profile(2, 2))
+    step = coder.stripe_size_bytes
+    stripes = [coder.encode(DATA[start : start + step]) for start in range(0, len(DATA), step)]
+    names = holder.members.map.fragment_holders(blob_id, 4)
+    for server in holder.cluster.nodes:
+        fragment = b"".join(pieces[names.index(server.name)] for pieces in stripes)
+        server.own.store_replicas([(blob_id, fragment)])
+    holder.refer_to(blob_id)
+    return blob_id
+
+
+@pytest.mark.parametrize("offset", [1000, 700_000])
+def test_a_fragment_stays_readable_and_supplies_its_own_repair(tmp_path, offset):
+    with running_cluster(tmp_path, 4) as cluster:
+        holder = Holder(cluster, tmp_path)
+        blob_id = store_fragments(holder)
+        fragment = read(holder.own, blob_id)
+        cluster.nodes[0].stop()
+        damage(cluster.nodes[1], blob_id, len(fragment) - 1)
+        damage(holder.node, blob_id, offset)
+
+        holder.scrub()
+        assert read(cluster.blobs[2], blob_id) == DATA
+        holder.repair()
+
+        assert read(holder.own, blob_id) == fragment
+        assert not (holder.directory / blob_id.hex()).read_bytes().startswith(fragment)
+
+
+def test_replicas_that_are_all_damaged_in_different_blocks_repair_each_other(tmp_path):
+    with running_cluster(tmp_path, 3, REPLICAS) as cluster:
+        holder, blob_id = Holder(cluster, tmp_path), write(cluster.blobs[-1], DATA)
+        holder.refer_to(blob_id)
+        cluster.nodes[0].stop()
+        damage(cluster.nodes[1], blob_id, 100)
+        damage(holder.node, blob_id, 200_000)
+
+        holder.scrub()
+        holder.repair()
+
+        assert read(holder.own, blob_id) == DATA
+
+
+def test_a_damaged_record_in_a_segment_does_not_hide_its_replacement(tmp_path):
+    data = DATA[:9000]
+    with running_cluster(tmp_path, 3, REPLICAS) as cluster:
+        holder, blob_id = Holder(cluster, tmp_path), write(cluster.blobs[-1], data)
+        holder.refer_to(blob_id, len(data))
+        with next(holder.node.directory.rglob("*.seg")).open("r+b") as segment:
+            segment.seek(segment.read(100_000).index(data))
+            segment.write(b"damage")
+
+        holder.scrub()
+        holder.repair()
+
+        assert read(holder.own, blob_id) == data
+
+
+def test_a_replacement_resumes_after_a_restart(tmp_path):
+    with running_cluster(tmp_path, 3, REPLICAS) as cluster:
+        holder, blob_id = Holder(cluster, tmp_path), write(cluster.blobs[-1], DATA)
+        holder.refer_to(blob_id)
+        damage(holder.node, blob_id, 200_000)
+        holder.scrub()
+
+        holder.repairer = holder.start()
+        holder.scrubber()._load()
+        holder.repair()
+
+        assert read(holder.own, blob_id) == DATA
+
+
+def test_a_fragment_that_cannot_be_rebuilt_is_kept_and_reported(tmp_path):
+    with running_cluster(tmp_path, 4) as cluster:
+        holder = Holder(cluster, tmp_path)
+        blob_id = store_fragments(holder)
+        for server in cluster.nodes[1:]:
+            damage(server, blob_id, 700_000)
+
+        holder.scrub()
+        holder.repair()
+
+        assert holder.unrecoverable == [blob_id]
+        assert holder.own.head_of(blob_id, 100) is not None
+        with pytest.raises(CorruptionError):
+            read(holder.own, blob_id)

@@ -254,6 +254,7 @@ class HttpClient:
         self._request_s_max = request_s_max
         self._proxies = proxies
         self._idle: deque[Connection] = deque()
+        self._last_address = ""
 
     @property
     def host_header(self) -> str:
@@ -369,13 +370,31 @@ class HttpClient:
         return None
 
     def connect(self) -> Connection:
-        """Opens a new connection.
+        """Opens a new connection. Resolves the host again, and tries each of its addresses.
 
         Raises:
             OSError: the connection failed.
         """
+        if self.tls is None or select_proxy(self._proxies, "https", self.host) is not None:
+            return self._connection_over(self.open_socket())
+        addresses = _resolve(self.host, self.port)
+        if addresses == [self.host]:
+            return self._connection_over(self.open_socket())
+        # A frozen server or a reassigned address accepts the connection, and fails the handshake.
+        failure = OSError("the host name did not resolve to any address")
+        for address in sorted(addresses, key=lambda each: each != self._last_address):
+            try:
+                sock = _connect_directly(address, self.port, self.timeout_s)
+                connection = self._connection_over(sock)
+            except OSError as error:
+                failure = failure if isinstance(failure, ssl.SSLError) else error
+            else:
+                self._last_address = address
+                return connection
+        raise failure
+
+    def _connection_over(self, sock: socket.socket) -> Connection:
         connection = Connection(self.host, self.port)
-        sock = self.open_socket()
         if self.tls is not None:
             try:
                 sock = self.tls.wrap_socket(sock, server_hostname=self.server_name)

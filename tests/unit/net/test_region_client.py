@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 from contextlib import contextmanager
 
@@ -15,6 +16,7 @@ from rucket.net.cluster.member_identity import (
     server_name,
 )
 from rucket.net.http_client import HttpClient
+from rucket.net.outbound_proxy import DIRECT
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.ports.regions import ForwardedRequest
 from rucket.runtime.system import SystemClock
@@ -116,6 +118,32 @@ def test_a_full_region_is_told_from_one_that_is_gone():
         str(error.value)
         == "region us refused the request: the region is out of space: free some on /data"
     )
+
+
+def test_a_name_is_resolved_for_each_connection_and_every_address_is_tried(monkeypatch):
+    addresses, look_up = [], socket.getaddrinfo
+
+    def resolve(host, port, *arguments, **options):
+        if host == "us.test" and not addresses:
+            raise socket.gaierror("the name is unknown")
+        hosts = addresses if host == "us.test" else [host]
+        return [found for each in hosts for found in look_up(each, port, *arguments, **options)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    eu, us = (MemberIdentity(name, SECRET, SystemClock(), "regions") for name in ("eu", "us"))
+    with (
+        StubServer(_FullRegion, tls=us.server) as server,
+        socket.create_server(("127.0.0.2", server.server_port)),  # It never sends a handshake.
+    ):
+        url = f"https://us.test:{server.server_port}"
+        node = HttpClient(url, 1.0, eu.client, server_name("us"), proxies=DIRECT)
+        client = RegionClient("us", [node], lambda _: 0.0)
+        with pytest.raises(RegionUnreachableError, match=r"us\.test.*the name is unknown"):
+            client.handshake("eu")
+        addresses += ["127.0.0.3", "127.0.0.2", "127.0.0.1"]
+        with pytest.raises(RegionRejectedError, match="out of space"):
+            client.handshake("eu")
+        client.close()
 
 
 def _forwarded(client, path, metadata):

@@ -66,6 +66,7 @@ nav:
           - guides/cluster.md
           - guides/database.md
           - guides/regions.md
+          - guides/clocks.md
           - guides/sizing.md
           - guides/devices.md
           - guides/proxies.md

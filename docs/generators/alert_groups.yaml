@@ -127,6 +127,12 @@ rucket-replication:
   RucketRegionClockWrong:
     summary: The clock in region {{ $labels.region }} is ahead of the clock in region {{ $labels.exported_region }}
     description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.
+  RucketClockJumped:
+    summary: The clock of node {{ $labels.node }} in region {{ $labels.region }} has jumped forward
+    description: The clock is {{ $value | humanizeDuration }} ahead of the other regions or nodes. Check NTP.
+  RucketLogAhead:
+    summary: The log of node {{ $labels.node }} in region {{ $labels.region }} has timestamps in the future
+    description: The timestamps are {{ $value | humanizeDuration }} ahead of the clock. New objects get dates in the future, and do not replicate to other regions.
   RucketBucketReplicationBehind:
     summary: Bucket replication from region {{ $labels.region }} to {{ $labels.target }} is lagging
   RucketBucketReplicationFailed:

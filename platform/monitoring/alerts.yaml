@@ -359,6 +359,22 @@ groups:
       summary: The clock in region {{ $labels.region }} is ahead of the clock in region {{ $labels.exported_region }}
       description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.
       runbook: docs/guides/regions.md#what-regions-promise
+  - alert: RucketClockJumped
+    expr: rucket_clock_jump_seconds > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: The clock of node {{ $labels.node }} in region {{ $labels.region }} has jumped forward
+      description: The clock is {{ $value | humanizeDuration }} ahead of the other regions or nodes. Check NTP.
+      runbook: docs/guides/clocks.md#when-a-clock-jumps-forward
+  - alert: RucketLogAhead
+    expr: rucket_log_ahead_seconds > 900
+    labels:
+      severity: critical
+    annotations:
+      summary: The log of node {{ $labels.node }} in region {{ $labels.region }} has timestamps in the future
+      description: The timestamps are {{ $value | humanizeDuration }} ahead of the clock. New objects get dates in the future, and do not replicate to other regions.
+      runbook: docs/guides/clocks.md#when-the-log-has-future-timestamps
   - alert: RucketBucketReplicationBehind
     expr: max by (region, target) (rucket_bucket_replication_lag_seconds) > 900
     for: 5m

@@ -188,6 +188,8 @@ tests:
       - {series: 'rucket_region_lost_versions{region="eu", node="a", exported_region="us"}', values: "0x59 3x129 0x79"}
       - {series: 'rucket_region_comparison_timestamp_seconds{region="eu", node="a", exported_region="us"}', values: "-169200x189 11400x79"}
       - {series: 'rucket_hlc_ahead_seconds{region="eu", node="a", exported_region="us"}', values: "4x269"}
+      - {series: 'rucket_clock_jump_seconds{region="eu", node="a"}', values: "0x59 86400x129 0x79"}
+      - {series: 'rucket_log_ahead_seconds{region="eu", node="a"}', values: "0x59 86400x129 0x79"}
       - {series: 'rucket_hlc_waits_total{region="eu", node="a", exported_region="us"}', values: "0x59 1+1x129 130x79"}
       - {series: 'rucket_bucket_replication_lag_seconds{region="eu", node="a", target="archive"}', values: "0x59 0+60x129 0x79"}
       - {series: 'rucket_bucket_replication_failed_total{region="eu", node="a", target="archive"}', values: "0x59 1+1x129 130x79"}
@@ -203,6 +205,8 @@ tests:
           - {labels: '{alertname="RucketRegionDataLost"}', value: 1}
           - {labels: '{alertname="RucketRegionComparisonOverdue"}', value: 1}
           - {labels: '{alertname="RucketRegionClockWrong"}', value: 1}
+          - {labels: '{alertname="RucketClockJumped"}', value: 1}
+          - {labels: '{alertname="RucketLogAhead"}', value: 1}
           - {labels: '{alertname="RucketBucketReplicationBehind"}', value: 1}
           - {labels: '{alertname="RucketBucketReplicationFailed"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate="firing"})

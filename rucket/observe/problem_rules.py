@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.hlc import JUMP_MS_MIN
 from rucket.model.holds import HoldReason
 from rucket.observe.conditions import (
     above,
@@ -364,6 +365,24 @@ RULES: Final = (
         "This region's clock is ahead of the clock in region {region}",
         "The difference is {duration}. Writes from this region replicate late and can override "
         "newer writes.",
+    ),
+    Rule(
+        "RucketClockJumped",
+        _WARNING,
+        0,
+        above("rucket_clock_jump_seconds", 0),
+        "The clock of node {here} has jumped forward",
+        "The clock is {duration} ahead of the other regions or nodes. The node uses their time for "
+        "expirations, and rejects the signatures of clients whose clocks are correct.",
+    ),
+    Rule(
+        "RucketLogAhead",
+        _CRITICAL,
+        0,
+        above("rucket_log_ahead_seconds", JUMP_MS_MIN // 1000),
+        "The log of node {here} has timestamps in the future",
+        "The timestamps are {duration} ahead of the node's clock. New objects get dates in the "
+        "future, so they expire late and do not replicate to other regions.",
     ),
     Rule(
         "RucketBucketReplicationBehind",

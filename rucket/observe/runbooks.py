@@ -261,6 +261,19 @@ RUNBOOKS: Final = {
         "Run `rucket geo status` to see the difference between the clocks.",
         "Run `timedatectl` or `chronyc tracking` on the nodes of both regions, and fix NTP.",
     ),
+    "RucketClockJumped": _runbook(
+        "clocks.md#when-a-clock-jumps-forward",
+        "Run `timedatectl` or `chronyc tracking` on the node, and fix NTP. No restart is needed.",
+        "If the node's clock is correct, fix the clocks of the other regions or nodes.",
+    ),
+    "RucketLogAhead": _runbook(
+        "clocks.md#when-the-log-has-future-timestamps",
+        "Run `timedatectl` or `chronyc tracking` on the node. If the clock is behind, fix NTP.",
+        "If the clock is correct, it was ahead earlier. The problem ends when the clock reaches "
+        "the timestamps.",
+        "If you cannot wait, copy the newer objects to another region or store, and start this "
+        "region again with an empty data directory, as the guide describes.",
+    ),
     "RucketBucketReplicationBehind": _runbook(
         "bucket-replication.md#what-is-promised",
         "Run `rucket admin replication status BUCKET` for a replicated bucket.",

@@ -126,6 +126,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         )
 
     references = ReferenceAudit(context, ports.is_scanner) if settings.database.is_enabled else None
+    expiring = ports.for_expirations()
     jobs = [
         build_garbage_job(settings, ports),
         orphans_job(context, references),
@@ -135,7 +136,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             if settings.database.is_enabled
             else [build_checkpoints(settings, ports.commits, throttle, resources)]
         ),
-        build_lifecycle_job(settings, ports, streams),
+        build_lifecycle_job(settings, expiring, streams),
         build_log_delivery(context, resources).job(),
         *replication,
     ]
@@ -174,7 +175,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
     has_history = context.index.read(records_changes)
     if streams or has_history:
-        jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
+        jobs.append(history_job(expiring.context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.restrictions.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]

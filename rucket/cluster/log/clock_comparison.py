@@ -126,11 +126,7 @@ def _most_accurate(samples: Collection[_Sample], now_s: float) -> _Sample:
 
 
 class ClusterClock:
-    """The time source for timestamps: the local clock, corrected if known to be wrong.
-
-    Attributes:
-        deviations: The offsets of all known clocks, as of the last call to `evaluate`.
-    """
+    """The time source for timestamps: the local clock, corrected if known to be wrong."""
 
     def __init__(self, node: str, clock: Clock) -> None:
         self._node, self._clock = node, clock
@@ -139,7 +135,14 @@ class ClusterClock:
         self._base_ms = self._local_base_ms()
         self._last_deviation: Deviation | None = None
         self._is_evaluated = True
-        self.deviations: dict[str, Deviation] = {}
+        self._deviations: dict[str, Deviation] = {}
+
+    @property
+    def deviations(self) -> dict[str, Deviation]:
+        """The offsets of all known clocks. They are compared again if the local clock was set."""
+        if abs(self._local_base_ms() - self._base_ms) > DEVIATION_MS_MAX / 2:
+            self.evaluate(self._voters)
+        return self._deviations
 
     def _local_base_ms(self) -> float:
         return self._clock.wall_ms() - self._clock.monotonic_s() * 1000
@@ -161,16 +164,16 @@ class ClusterClock:
     def evaluate(self, voters: Collection[str]) -> None:
         """Compares all clocks again and logs any change."""
         self._voters, self._base_ms = frozenset(voters), self._local_base_ms()
-        self.deviations = self._comparison.deviations(
+        self._deviations = self._comparison.deviations(
             self._node, self._voters, self._clock.wall_ms(), self._clock.monotonic_s()
         )
-        local = self.deviations.get(self._node)
+        local = self._deviations.get(self._node)
         if local is not None and local.is_wrong != (
             self._last_deviation is not None and self._last_deviation.is_wrong
         ):
             self._log_change(local)
         self._last_deviation = local or self._last_deviation
-        is_evaluated = bool(self.deviations) or not self._comparison.has_samples(
+        is_evaluated = bool(self._deviations) or not self._comparison.has_samples(
             self._voters - {self._node}
         )
         if is_evaluated != self._is_evaluated:
@@ -198,12 +201,9 @@ class ClusterClock:
 
     def wall_ms(self) -> int:
         """Returns the wall time, corrected to the majority's time if the local clock is wrong."""
-        if abs(self._local_base_ms() - self._base_ms) > DEVIATION_MS_MAX / 2:
-            self.evaluate(self._voters)  # The local clock has been adjusted.
-        if not self.deviations:
+        if not (deviations := self.deviations):
             now_ms = self._clock.wall_ms()
             earliest_ms = self._comparison.earliest_ms(self._voters, self._clock.monotonic_s())
             return round(earliest_ms) if now_ms - earliest_ms >= JUMP_MS_MIN else now_ms
-        if not self.is_wrong:
-            return self._clock.wall_ms()
-        return self._clock.wall_ms() - round(self.deviations[self._node].milliseconds)
+        local = deviations[self._node]
+        return self._clock.wall_ms() - (round(local.milliseconds) if local.is_wrong else 0)

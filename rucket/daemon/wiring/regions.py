@@ -22,6 +22,7 @@ from rucket.net.outbound_proxy import DIRECT
 from rucket.net.paced_client import PacedHttpClient
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.observe.comparison_metrics import ComparisonMetrics
+from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.comparison.passes import ComparisonPorts
@@ -60,7 +61,7 @@ def region_identity(settings: Settings) -> MemberIdentity:
     return MemberIdentity(
         settings.server.region,
         secret.get_secret_value(),
-        SystemClock(),
+        GUARDED_CLOCK,  # Other regions would reject a certificate from the future.
         purpose=_PURPOSE,
         peer_keys=[key.get_secret_value() for key in settings.geo.peer_keys],
     )

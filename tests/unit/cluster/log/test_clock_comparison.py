@@ -82,6 +82,7 @@ def test_a_clock_that_is_set_wrong_dates_nothing_from_that_moment_on() -> None:
         time.record_sample(node, 10_000, 10.0)
     time.evaluate(VOTERS)
     clock.offset_ms = HOUR_MS
+    assert time.deviations["a"].milliseconds == HOUR_MS
     assert time.wall_ms() == 10_000
     assert time.is_wrong
     clock.offset_ms, clock.now_s = 0, 11.0

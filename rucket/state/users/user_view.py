@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING
 
 from rucket.model.entities import Entity
 from rucket.model.errors import LimitExceeded, NoSuchAccessKey, NoSuchUser, UserAlreadyExists
+from rucket.model.feature_versions import FINAL_DELETIONS_VERSION
 from rucket.model.records import Register
 from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
 from rucket.state.entities import find_entity, purge_entity
 from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.preconditions import check_user_writes, rejection_of
@@ -122,6 +124,9 @@ def is_deleted(user: User, transaction: Transaction) -> bool:
 
     If `user` is an IAM user whose root user has been deleted, this also records `user` as deleted.
     """
+    is_recorded = 0 < user.created_hlc <= deleted_hlc_of(transaction, user.canonical_id)
+    if is_recorded and cluster_version(transaction) >= FINAL_DELETIONS_VERSION:
+        return True  # A later deletion of the account must not advance the time of this deletion.
     if user.iam is not None and (root_deleted_hlc := deleted_hlc_of(transaction, user.iam.root_id)):
         root_created_hlc = ROOT_CREATED.get(transaction, user.canonical_id) or user.created_hlc
         if root_created_hlc <= root_deleted_hlc:

@@ -1,7 +1,10 @@
 """Captures the states of regions as real messages, and checks the laws of merging on them."""
 
+from typing import NamedTuple
+
 from msgspec.structs import replace
 
+from rucket.model.records import BucketState
 from rucket.model.region_messages import (
     Batch,
     Result,
@@ -15,7 +18,15 @@ from rucket.model.region_messages import (
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
+from rucket.state.lock_history import has_locks
 from rucket.state.tombstones import defeats_deletion
+from rucket.state.users.user_view import deleted_hlc_of
+
+
+class LiveVersion(NamedTuple):
+    key: str
+    metadata: object
+    data: bytes | None
 
 
 def capture(site):
@@ -45,38 +56,72 @@ async def merge(site, batches):
         assert set(response.results) <= {Result.TAKEN, Result.GONE}
 
 
-def replicated_state(site, *, is_exact=True):
-    """Returns what the regions must agree on, without local bookkeeping and hidden versions.
-
-    A version that a lock brought back lacks the changes that were deleted before they were sent.
-    Its attributes are therefore included only if `is_exact` is set.
-    """
+def replicated_state(site):
+    """Returns what the regions must agree on, without local bookkeeping and hidden versions."""
     state = []
     for batch in single_changes(capture(site)):
         match change := batch.changes[0]:
-            case SentVersion(winner=None) if not is_exact and defeats_deletion(
-                site.index, batch.buckets[0].name, change.key, change.metadata
-            ):
-                state.append((change.key, change.metadata.version_id, change.data))
             case SentVersion(winner=None):
-                state.append((change.key, _without_bookkeeping(change.metadata), change.data))
-            case SentVersion():
-                pass
+                state.append(
+                    LiveVersion(change.key, _without_bookkeeping(change.metadata), change.data)
+                )
             case SentRemoval():
                 state.append(replace(change, tombstone=replace(change.tombstone, noted_hlc=0)))
             case SentBucket():
                 (found,) = batch.buckets
                 bucket = found.bucket and replace(found.bucket, bucket_id=0)
                 state.append(replace(found, bucket=bucket, last_access_settings=_last_of(found)))
+            case SentUser(user=user) if user is not None:
+                # The other fields describe a name, and depend on the names that a region has seen.
+                facts = [each for each in change.facts if each.key.owner == user.canonical_id]
+                state.append((user, facts))
+            case SentEntity(entity=entity) if _is_of_deleted_iam_user(site, entity):
+                pass  # A region infers these deletions itself when an account is deleted.
             case SentEntity(entity=entity) if entity.key.kind == LAST_ACCESS_SETTING.number:
                 pass  # The bucket's state includes these.
             case SentAccessKey(secret=""):
                 pass  # The deletion of a user leaves a marker only for the keys that a region had.
-            case SentUser():
-                state.append(replace(change, changed_hlc=0))  # Every merge advances this time.
-            case _:
+            case SentEntity() | SentAccessKey():
                 state.append(change)
     return state
+
+
+def without_lost_attributes(site, state):
+    """Drops the attributes of the versions that a lock may have brought back.
+
+    A region discards the changes to a version that it has deleted. If the version returns, the
+    region lacks those changes until another region sends them again.
+    """
+
+    def may_have_returned(row):
+        is_locked_null = row.metadata.is_null_version and has_locks(row.metadata)
+        return is_locked_null or defeats_deletion(site.index, "bucket", row.key, row.metadata)
+
+    return [
+        row._replace(metadata=row.metadata.version_id)
+        if isinstance(row, LiveVersion) and may_have_returned(row)
+        else row
+        for row in state
+    ]
+
+
+def without_first_creation(state):
+    """Drops the creation time and the versioning of a bucket that has been deleted before.
+
+    If two creations of a bucket merge before a deletion between them arrives, the bucket keeps
+    those properties of the first creation. The region then replicates that result.
+    """
+
+    def reduced(row):
+        removed_hlc = max(row.removed.values())
+        changed = {name: hlc for name, hlc in row.changed.items() if hlc > removed_hlc}
+        documents = {name: row.bucket.configurations.get(name) for name in changed}
+        return row.name, row.hlc, row.removed, changed, documents
+
+    return [
+        reduced(row) if isinstance(row, BucketState) and row.bucket and row.removed else row
+        for row in state
+    ]
 
 
 def hidden_versions(site):
@@ -87,6 +132,12 @@ def hidden_versions(site):
         for each in changes
         if isinstance(each, SentVersion) and each.winner is not None
     }
+
+
+def _is_of_deleted_iam_user(site, entity):
+    return entity.key.owner.startswith("AIDA") and bool(
+        deleted_hlc_of(site.index, entity.key.owner)
+    )
 
 
 def _last_of(state):

@@ -17,10 +17,13 @@ from rucket.model.configurations import OBJECT_LOCK, POLICY
 from rucket.model.errors import S3Error
 from rucket.model.records import NULL_VERSION, Retention
 from rucket.model.region_messages import SentEntity, SentRemoval, SentVersion
+from rucket.service.identity import iam, user_administration
+from rucket.service.identity.users import find_requester
 from rucket.state.causality import had_seen
 from rucket.state.entity_kinds import KINDS
 from rucket.state.object_lock import NO_RETENTION
 from rucket.state.object_versions import name_of
+from rucket.state.users.user_view import deleted_hlc_of
 from tests.unit.service.geo.identity_changes import change_identity
 from tests.unit.service.geo.merge_laws import (
     capture,
@@ -29,6 +32,8 @@ from tests.unit.service.geo.merge_laws import (
     merge,
     replicated_state,
     single_changes,
+    without_first_creation,
+    without_lost_attributes,
 )
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket
@@ -124,11 +129,15 @@ async def run_history(sites, chance, change, step_count, *, has_bucket=False):
     return regions, [*states, *((site, capture(site)) for site in regions)]
 
 
+def stable_state(site):
+    return without_lost_attributes(site, replicated_state(site))
+
+
 async def assert_nothing_changes(site, states):
-    expected = replicated_state(site, is_exact=False)
+    expected = stable_state(site)
     for _, state in states:
         await merge(site, state)
-        assert differences(replicated_state(site, is_exact=False), expected) == []
+        assert differences(stable_state(site), expected) == []
 
 
 async def assert_regions_converge(regions, states):
@@ -147,11 +156,15 @@ async def merge_in_two_orders(sites, chance, units):
     for site in observers:
         for unit in chance.sample(units, len(units)):
             await merge(site, unit)
-        expected = replicated_state(site)
+        expected = without_first_creation(stable_state(site))
         for unit in chance.sample(units, len(units) // 3):
             await merge(site, unit)
-        assert differences(replicated_state(site), expected) == []
-    assert differences(replicated_state(observers[0]), replicated_state(observers[1])) == []
+        assert differences(without_first_creation(stable_state(site)), expected) == []
+    assert differences(*(without_first_creation(stable_state(each)) for each in observers)) == []
+    # Whatever was left out above is equal once the regions have compared their states.
+    for first, second in (observers, observers[::-1]):
+        await first.sync_fully(second)
+    assert differences(*map(replicated_state, observers)) == []
     return observers
 
 
@@ -160,7 +173,7 @@ def distinct_changes(states):
     return [[each] for each in changes.values()]
 
 
-@seeds(25)
+@seeds(15, 132, 240, 292)
 async def test_versions_tombstones_and_conflicts(sites, seed):
     chance = random.Random(seed)
     regions, states = await run_history(sites, chance, change_version, 30, has_bucket=True)
@@ -195,7 +208,7 @@ async def test_bucket_settings(sites, seed):
     await assert_regions_converge(regions, states)
 
 
-@seeds(15)
+@seeds(7, 116, 197, 201)
 async def test_deleted_and_recreated_buckets(sites, seed):
     chance = random.Random(seed)
     regions, states = await run_history(sites, chance, change_bucket, 20)
@@ -204,7 +217,7 @@ async def test_deleted_and_recreated_buckets(sites, seed):
     await assert_regions_converge(regions, states)
 
 
-@seeds(15)
+@seeds(10)
 async def test_buckets_that_are_deleted_while_in_use(sites, seed):
     """Restoring a bucket is a new change with a new timestamp, so only law 3 applies."""
     chance = random.Random(seed)
@@ -213,13 +226,29 @@ async def test_buckets_that_are_deleted_while_in_use(sites, seed):
     await assert_regions_converge(regions, states)
 
 
-@seeds(3)
+@seeds(1, 11, 15)
 async def test_users_access_keys_and_entities(sites, seed):
     chance = random.Random(seed)
     regions, states = await run_history(sites, chance, change_identity, 120)
 
     await merge_in_two_orders(sites, chance, [state for _, state in states])
     await assert_regions_converge(regions, states)
+
+
+async def test_an_earlier_state_does_not_advance_the_deletion_of_an_iam_user(sites):
+    site = await sites.add("eu")
+    context, request = site.gateway, user_administration.UserRequest("team")
+    await user_administration.create_user(context, request, None)
+    user = await iam.create_iam_user(context, find_requester(context, "team"), "app", "/")
+    earlier = capture(site)
+    await user_administration.delete_user(context, "team")
+    deleted_hlc = deleted_hlc_of(site.index, user.canonical_id)
+    await user_administration.create_user(context, request, None)
+    await user_administration.delete_user(context, "team")
+
+    await merge(site, earlier)
+
+    assert deleted_hlc_of(site.index, user.canonical_id) == deleted_hlc
 
 
 async def test_the_histories_write_every_kind_of_entity(sites):

@@ -12,7 +12,7 @@ from rucket.jobs.region_comparison import RegionComparison
 from rucket.model.comparison_messages import CompareReply, CompareRequest
 from rucket.model.errors import RegionUnreachableError
 from rucket.model.records import Content, StreamPosition
-from rucket.model.region_messages import decode_message, encode_message
+from rucket.model.region_messages import RegionHandshake, decode_message, encode_message
 from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.passes import ComparisonPorts
@@ -22,7 +22,7 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
-from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.commands import (
     DeleteObject,
     JoinRegions,
@@ -123,6 +123,10 @@ class Region:
 
     async def read_keys(self, _request):
         return None
+
+    def handshake(self, _name):
+        now_ms, version = self._deployment.clock.now_ms, cluster_version(self.index)
+        return RegionHandshake(1, self.name, self.name, now_ms, cluster_version=version)
 
     async def send_changes(self, batch):
         return await IncomingChanges(self.context).apply(batch)

@@ -31,6 +31,7 @@ from rucket.model.errors import (
     EncryptionKeyError,
     RegionRejectedError,
 )
+from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
 from rucket.model.imported_ids import written_hlc
 from rucket.model.region_messages import Result, SentBucket, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
@@ -58,6 +59,7 @@ from rucket.state.changes import (
 )
 from rucket.state.entity_kinds import KINDS
 from rucket.state.rules.stream_rules import stream_position
+from rucket.state.tombstones import defeats_deletion
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Sequence
@@ -77,6 +79,10 @@ GAPS_LISTED_MAX: Final = 100
 
 _UNREADABLE: Final = "the version is unreadable. Run `rucket verify` in the region that has it"
 _MOVED: Final = "the object was moved, and its replacement cannot be delivered"
+_CANNOT_RETURN: Final = (
+    "Object Lock protects the version, but that region has deleted it and cannot take it back. "
+    "Upgrade that region and finalize the upgrade"
+)
 
 _logger = logging.getLogger(__name__)
 
@@ -210,6 +216,8 @@ class ComparisonPass:
         for source, change in enumerate(changes):
             if source not in sources and isinstance(change, VersionChange):
                 await self._record_unrepaired(change, _UNREADABLE)
+        for index in await self._unreturnable(offered.batch):
+            await self._record_unrepaired(changes[offered.sources[index]], _CANNOT_RETURN)
         wanted = await self._select(offered.batch)
         if not wanted:
             return
@@ -225,6 +233,27 @@ class ComparisonPass:
             if change in failed:
                 cause = errors.get(change, "the difference remained after a merge")
                 await self._record_unrepaired(change, cause)
+
+    async def _unreturnable(self, batch: Batch) -> list[int]:
+        """Returns the versions that a lock has kept here, but that the peer cannot take back.
+
+        A peer below cluster version 7 has a tombstone, and so reports the version as present.
+        """
+        ports = self._ports
+        kept = await ports.read(
+            lambda snapshot: [
+                index
+                for index, each in enumerate(batch.changes)
+                if isinstance(each, SentVersion)
+                and defeats_deletion(
+                    snapshot, batch.buckets[each.bucket].name, each.key, each.metadata
+                )
+            ]
+        )
+        if not kept:
+            return []
+        peer = await ports.tasks.run_blocking(ports.peer.handshake, ports.context.settings.region)
+        return kept if peer.cluster_version < CHECKED_REMOVALS_VERSION else []
 
     async def _select(self, batch: Batch) -> dict[int, bool]:
         """Selects the changes to repair, and records the undecided changes.

@@ -29,6 +29,7 @@ from rucket.jobs.bucket_replication.logged_changes import (
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import LogPositionLostError, OperatingError, S3Error
+from rucket.model.holds import Hold, HoldReason, Holds
 from rucket.model.imports import import_end_hlc
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
@@ -446,10 +447,14 @@ def unknown_targets_job(context: ServiceContext) -> Job:
 
     The job also ends the streams of such targets, so that the log is not retained for them.
     """
+    holds = Holds()
 
     async def warn() -> int:
-        unknown = await end_unknown_streams(context)
+        nonlocal holds
+        unknown, holds = await end_unknown_streams(context), Holds()
         for bucket, target in unknown:
+            detail = f"target {target} of bucket {bucket} is not in replication.targets"
+            holds.add(Hold(HoldReason.TARGET_BEHIND, detail, bucket))
             _logger.warning(
                 "bucket %s has replication rules for target %s, which is not in "
                 "replication.targets. Replication of the bucket's objects remains pending",
@@ -464,6 +469,7 @@ def unknown_targets_job(context: ServiceContext) -> Job:
         leader_only=True,
         retry_s=_UNKNOWN_TARGETS_INTERVAL_S,
         leader_poll_s=_UNKNOWN_TARGETS_INTERVAL_S,
+        holds=lambda: holds,
     )
 
 

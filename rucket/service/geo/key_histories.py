@@ -15,7 +15,6 @@ from rucket.model.compatibility import COMPATIBILITY
 from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK, PLACEMENT
 from rucket.model.imports import IMPORT
 from rucket.model.key_messages import HistoryPosition, KeyReply
-from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import Batch, SentRemoval, SentVersion
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
@@ -23,7 +22,7 @@ from rucket.state.object_versions import find_version
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
-from rucket.state.tombstones import decode_history_key, history_key
+from rucket.state.tombstones import decode_history_key, history_key, is_deleted_by
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -155,6 +154,4 @@ def _is_missing(snapshot: Snapshot, bucket: BucketInfo, change: SentVersion | Se
         location = bucket.bucket_id, bucket.name, change.key
         return merge_need_of(snapshot, location, change.metadata) is not MergeNeed.NOTHING
     found = find_version(snapshot, bucket.bucket_id, change.key, change.version)
-    return found is not None and (
-        change.version != NULL_VERSION or found[0].hlc <= change.tombstone.hlc
-    )
+    return found is not None and is_deleted_by(snapshot, found[0], change.tombstone)

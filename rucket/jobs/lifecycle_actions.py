@@ -155,6 +155,7 @@ class BucketActions:
             hlc=due.examined.name.hlc,
             adds_marker=is_newest and not is_marker and bool(self._bucket.versioning),
             removes_last_marker=is_newest and is_marker,
+            is_noncurrent=not is_newest,
         )
 
     async def _attempt(self, due: DueAction, confirmation: Confirmation) -> None:

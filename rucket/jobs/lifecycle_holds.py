@@ -37,6 +37,8 @@ class Effect(NamedTuple):
     Attributes:
         key: The affected object. Empty for an upload, which exists only in this region.
         hlc: The timestamp of the expiring version. Any older version must arrive first.
+        is_noncurrent: Whether a noncurrent version expires. Additional versions cannot prevent
+            that, and they may need its space.
     """
 
     key: str = ""
@@ -44,6 +46,7 @@ class Effect(NamedTuple):
     hlc: int = 0
     adds_marker: bool = False
     removes_last_marker: bool = False
+    is_noncurrent: bool = False
 
 
 class _Doubts(NamedTuple):
@@ -94,7 +97,7 @@ class BucketHolds:
             else:
                 is_marker = effect.adds_marker or effect.removes_last_marker
                 doubt = doubts.get(effect.key) if is_marker else None
-                holds.append(self._region_hold(effect.key, doubt, confirmation))
+                holds.append(self._region_hold(effect, doubt, confirmation))
         return (self._catch_up.confirmation if self._responses else confirmation), holds
 
     def _find_doubts(
@@ -131,15 +134,15 @@ class BucketHolds:
         self._asked = self._catch_up.confirmation, keys, doubtful
 
     def _region_hold(
-        self, key: str, doubts: _Doubts | None, confirmation: Confirmation
+        self, effect: Effect, doubts: _Doubts | None, confirmation: Confirmation
     ) -> Hold | None:
-        bucket = self._bucket.name
+        bucket, key = self._bucket.name, effect.key
         for region in confirmation.lagging:
             found = self._responses[region]
             if found.has_newer_settings:
                 detail = f"new settings for bucket {bucket} have not arrived from region {region}"
                 return Hold(HoldReason.REGION_BEHIND, detail, bucket)
-            if key in found.changed_keys:
+            if key in (found.revised_keys if effect.is_noncurrent else found.changed_keys):
                 detail = f"a change to {bucket}/{key} has not arrived from region {region}"
                 return Hold(HoldReason.REGION_BEHIND, detail, bucket, key)
         if doubts is None:

@@ -4,7 +4,7 @@ The stream's position does not advance, so the stream sends these deletions agai
 behind if the data that replaces it has not arrived. The replacement can be:
 
 - the destination of a move or rename (`rucket.service.geo.move_links`),
-- a newer version of the same key, or
+- a newer version of the same key, unless the region has another newer version, or
 - an object with the same size and ETag, because many clients move by copying and deleting.
 
 A round reads the log from the stalled position twice: first for the undelivered contents, and then
@@ -267,7 +267,7 @@ class DeletionsAhead:
             by_bucket[each.change.bucket_name].append(each)
         if by_bucket:
             await self._handshakes.perform()  # The refusal may have come from the wrong region.
-        count = OBJECTS_PER_REQUEST_MAX // 2
+        count = OBJECTS_PER_REQUEST_MAX // 3
         for name, deletions in by_bucket.items():
             for start in range(0, len(deletions), count):
                 ready = await self._select(current, name, deletions[start : start + count])
@@ -280,7 +280,9 @@ class DeletionsAhead:
     ) -> list[Change]:
         """Returns the deletions that would remove data from the peer, and may do so now."""
         refs = [ObjectRef(each.change.key, each.target) for each in deletions]
-        refs += [ObjectRef(each.change.key, each.newer) for each in deletions if each.newer]
+        for each in deletions:
+            if each.newer is not None:
+                refs += ObjectRef(each.change.key, each.newer), ObjectRef(each.change.key)
         stored, is_complete = await self._read_peer(bucket_name, list(dict.fromkeys(refs)))
         current.has_left_some |= not is_complete
         ready: list[Change] = []
@@ -289,7 +291,12 @@ class DeletionsAhead:
             target = stored.get(ObjectRef(key, each.target))
             if target is None or target.is_delete_marker:
                 continue
-            is_replaced = each.newer is not None and ObjectRef(key, each.newer) not in stored
+            newest = stored[ObjectRef(key)]
+            is_replaced = (
+                each.newer is not None
+                and ObjectRef(key, each.newer) not in stored
+                and (newest.is_delete_marker or newest.hlc <= target.hlc)
+            )
             if is_replaced or (not each.is_expiration and current.contents.must_keep(key, target)):
                 current.has_left_some = True
             else:

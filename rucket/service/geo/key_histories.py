@@ -15,10 +15,11 @@ from rucket.model.compatibility import COMPATIBILITY
 from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK, PLACEMENT
 from rucket.model.imports import IMPORT
 from rucket.model.key_messages import HistoryPosition, KeyReply
+from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import Batch, SentRemoval, SentVersion
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
-from rucket.state.object_versions import find_version
+from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
@@ -113,11 +114,14 @@ class Differences:
     Attributes:
         has_newer_settings: Whether a change to the bucket's settings has not arrived here.
         changed_keys: The keys with a version, attribute or deletion that has not arrived here.
+        revised_keys: The changed keys in which a change affects a version that is here. The other
+            changed keys only have additional versions.
         tombstones: The other region's tombstones, for the keys whose tombstones were requested.
     """
 
     has_newer_settings: bool = False
     changed_keys: set[str] = field(default_factory=set)
+    revised_keys: set[str] = field(default_factory=set)
     tombstones: set[tuple[str, VersionName]] = field(default_factory=set)
 
     def add_page(
@@ -130,6 +134,8 @@ class Differences:
             if isinstance(change, SentVersion | SentRemoval):
                 if _is_missing(snapshot, bucket, change):
                     self.changed_keys.add(change.key)
+                    if not _is_addition(snapshot, bucket, change):
+                        self.revised_keys.add(change.key)
                 if isinstance(change, SentRemoval) and change.key in tombstones_of:
                     self.tombstones.add((change.key, change.version))
 
@@ -147,6 +153,13 @@ def _is_newer(remote: BucketState, local: BucketState | None) -> bool:
             for name in _DECIDING_CONFIGURATIONS
         )
     )
+
+
+def _is_addition(snapshot: Snapshot, bucket: BucketInfo, change: SentVersion | SentRemoval) -> bool:
+    if isinstance(change, SentRemoval):
+        return False
+    name = NULL_VERSION if change.metadata.is_null_version else name_of(change.metadata)
+    return find_version(snapshot, bucket.bucket_id, change.key, name) is None
 
 
 def _is_missing(snapshot: Snapshot, bucket: BucketInfo, change: SentVersion | SentRemoval) -> bool:

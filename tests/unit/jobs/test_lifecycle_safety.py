@@ -649,3 +649,18 @@ async def test_a_bucket_that_cannot_be_listed_does_not_stop_the_pass(sites, monk
     monkeypatch.setattr(lifecycle_job, "list_versions", list_or_fail)
     assert await run_pass(bucket) == [("failing", "bucket")]
     assert visible(bucket, "log", name="later") == []
+
+
+@pytest.mark.parametrize(
+    ("change", "count"), [(SiteBucket.put, 2), (SiteBucket.delete, 2), (None, 3)]
+)
+async def test_a_missing_new_version_does_not_keep_the_noncurrent_versions(sites, change, count):
+    rule = c.NoncurrentVersionExpiration(noncurrent_days=1, newer_noncurrent_versions=1)
+    home, other, link = await stalled_regions(sites, "Enabled", noncurrent_version_expiration=rule)
+    names = [await home.put() for _ in range(2)]
+    await settle(home.site, other.site)
+    await other.put()
+    await (change(other) if change else other.delete(names[0]))
+
+    await run_pass(home, link)
+    assert len(await home.versions()) == count + 1

@@ -180,3 +180,18 @@ async def test_markers_and_old_versions_pass_unless_the_newest_version_is_missin
         peer.delete("hidden")
 
         assert (await peer.deleted(), peer.markers) == ({"pruned"}, {"hidden"})
+
+
+async def test_a_key_with_a_missing_version_keeps_only_its_newest_delivered_version():
+    async with synced_pair() as pair:
+        peer = FullPeer(pair)
+        peer.set_versioning("Enabled")
+        names = [peer.put("key", etag=str(number)) for number in range(3)]
+        await peer.fill()
+        peer.put("key", etag="new")
+        for name in names:
+            peer.delete("key", version=name)
+
+        await peer.deleted()
+        removals = [each for each in pair.peer.others if isinstance(each, SentRemoval)]
+        assert {each.version for each in removals} == set(names[:2])

@@ -1,7 +1,9 @@
-"""A region of the previous release replicates users with an upgraded region, and is upgraded."""
+"""A region of the previous release replicates with an upgraded region, and is upgraded."""
 
 from __future__ import annotations
 
+import json
+import os
 import sys
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
@@ -13,7 +15,7 @@ from botocore.exceptions import ClientError
 from tests.functional.previous_release import unpack_release
 from tests.support.clients import boto_client
 from tests.support.polling import wait_until
-from tests.support.regions import NAMES, Regions
+from tests.support.regions import NAMES, Regions, rucket_output
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -82,3 +84,45 @@ def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path:
         old.start()
         switch(old, "Inactive")
         await_both("Inactive", READ_IAM)
+
+
+@pytest.mark.parametrize("old_name", [NAMES[0], pytest.param(NAMES[1], marks=pytest.mark.slow)])
+def test_regions_replicate_in_both_directions_during_an_upgrade(tmp_path, old_name):
+    (source := tmp_path / "released").mkdir()
+    unpack_release(source, "1e9dd9d")
+    regions = Regions(tmp_path)
+    old = regions.servers[old_name]
+    old.command = (sys.executable, "-P", "-m", "rucket")
+    old.environment["PYTHONPATH"] = str(source)
+
+    def exchange(prefix):
+        clients = [regions.client(name) for name in NAMES]
+        keys = {"Bucket": "shared"}
+        for number, client in enumerate(clients):
+            for size_bytes in (10, 300_000, 2_000_000, 20_000_000):
+                body = os.urandom(size_bytes)
+                client.put_object(**keys, Key=f"{prefix}/{number}/{size_bytes}", Body=body)
+        regions.await_same("shared")
+        for number, client in enumerate(reversed(clients)):
+            name = {**keys, "Key": f"{prefix}/{number}/20000000"}
+            name["VersionId"] = client.head_object(**name)["VersionId"]
+            retention = {"Mode": "GOVERNANCE", "RetainUntilDate": "2100-01-01T00:00:00Z"}
+            client.put_object_retention(**name, Retention=retention)
+            client.delete_object(**name, BypassGovernanceRetention=True)
+        assert sum(key.startswith(prefix) for key in regions.await_same("shared")) == 6
+        for server in regions.servers.values():
+            assert "equal" in rucket_output("geo", "verify", "-e", server.endpoint)
+
+    with ExitStack() as stack:
+        first, _ = regions.start(stack)
+        first.create_bucket(Bucket="shared", ObjectLockEnabledForBucket=True)
+        first.put_object(Bucket="shared", Key="first", Body=b"")
+        regions.await_same("shared")
+        assert json.loads((old.data_dir / "rucket.json").read_text())["format_version"] == 6
+        exchange("mixed")
+
+        old.stop()
+        old.command = None
+        old.environment.clear()
+        old.start()
+        exchange("upgraded")

@@ -396,3 +396,15 @@ def test_a_manifest_under_another_name_is_refused() -> None:
     target.files["backups/later"] = target.files[f"backups/{backup.name}"]
     with pytest.raises(CorruptionError, match=backup.name):
         read_backup(target, "later")
+
+
+def test_the_first_piece_of_a_blob_is_written_last():
+    store, target = _Store(0), _Target()
+    large = BlobId(b"\x81" * 16)
+    store.blobs[large] = bytes(5 * PIECE_SIZE_BYTES)
+
+    store.back_up(target)
+
+    suffixes = [name.partition(large.hex())[2] for name in target.written if large.hex() in name]
+    assert sorted(suffixes[:-1]) == [".1", ".2", ".3", ".4"]
+    assert suffixes[-1] == ""

@@ -214,3 +214,15 @@ def test_a_listing_of_versions_that_cannot_end_is_an_error(markers, reason):
     """It is neither requested for ever nor treated as complete."""
     with pytest.raises(ReplicaRefusedError, match=reason):
         _list_versions([_versions_page("", marker) for marker in markers])
+
+
+def test_the_parts_of_an_object_are_sent_concurrently(monkeypatch):
+    monkeypatch.setattr(replication_target, "PUT_SIZE_BYTES_MAX", 1000)
+    monkeypatch.setattr(replication_target, "_PART_SIZE_BYTES_MIN", 1000)
+    server, data, part_s = _Server(), bytes(range(250)) * 32, 60.0
+
+    took_s = _send(server, data, lambda _: part_s)
+
+    assert server.objects == {"/there/a%20key": data}
+    assert len(server.parts) == 8
+    assert took_s < 2 * part_s

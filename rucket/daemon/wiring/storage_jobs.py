@@ -39,6 +39,7 @@ from rucket.observe.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
 from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.service.suspect_blobs import SuspectQueue
+from rucket.store.backups import creation
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.compactor import Compactor
@@ -60,7 +61,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.store.blobs.device_blobs import DeviceBlobs
 
-_BACKUP_THREAD_COUNT = 10
 _SECONDS_PER_DAY = 24 * 60 * 60
 _STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled
 
@@ -260,7 +260,7 @@ def build_backup_job(settings: Settings, ports: JobPorts) -> Job:
     """Builds the job that creates scheduled backups."""
     context, resources = ports.context, ports.resources
     metrics = BackupMetrics(settings.backup.interval_s)
-    tasks = resources.create_tasks(_BACKUP_THREAD_COUNT, is_awaited=False)
+    tasks = resources.create_tasks(creation.THREAD_COUNT, is_awaited=False)
     backups = ConfiguredBackups(
         settings, context, tasks, metrics, resources.host, resources.open_backup_target
     )

@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.region_window import LinkWindow
 from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.service.geo.early_changes import without_later_grants
+from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -16,6 +19,7 @@ if TYPE_CHECKING:
     from rucket.jobs.region_ports import StreamPorts
     from rucket.jobs.region_status import StreamStatus
     from rucket.jobs.region_window import Reservation, Traffic
+    from rucket.model.region_messages import Batch
     from rucket.ports.tasks import Promise
     from rucket.state.changes import Change
 
@@ -34,6 +38,7 @@ class Link:
     its share of the window until it ends.
 
     Attributes:
+        delivered_hlc: The timestamp up to which the stream has delivered the log.
         suspects: The changes of the last failed request that have made no progress since.
         has_failed_in_scan: Whether those changes belong to a full sync or to the retries.
     """
@@ -43,11 +48,22 @@ class Link:
         self.handshakes = handshakes
         self.status = status
         self.window = LinkWindow(ports.tasks, ports.gateway.clock, ports.bytes_per_s_max)
+        self.delivered_hlc = 0
         self.suspects: set[Change] = set()
         self.has_failed_in_scan = False
         self._error: Exception | None = None
         self._news: Promise[None] | None = None
         self._paused_at_s = math.inf
+
+    @property
+    def holds_grants(self) -> bool:
+        """Whether the other region keeps a grant out of effect until earlier changes arrive."""
+        local_version = self.ports.gateway.index.read(cluster_version)
+        return min(local_version, self.handshakes.peer_version) >= RESTRICTIONS_VERSION
+
+    def in_order(self, batch: Batch) -> Batch:
+        """Returns the batch to send. Each version carries the current state of its bucket."""
+        return batch if self.holds_grants else without_later_grants(batch, self.delivered_hlc)
 
     def begin_step(self) -> None:
         """Records that the stream's job is running."""

@@ -138,12 +138,20 @@ class ChangeQueue(Generic[M]):
         """Starts no more requests, and ignores the results of those in flight."""
         self._is_stopped = True
 
-    async def add(self, changes: Sequence[Change], mark: M, *, may_repeat: bool = False) -> None:
+    async def add(
+        self,
+        changes: Sequence[Change],
+        mark: M,
+        *,
+        may_repeat: bool = False,
+        is_announced: bool = False,
+    ) -> None:
         """Queues changes.
 
         Args:
             mark: The progress from which the changes are found again after a failure.
             may_repeat: Whether an earlier attempt may have delivered the changes.
+            is_announced: Whether the restrictions among the changes are already in effect there.
         """
         if not changes:
             return
@@ -153,7 +161,8 @@ class ChangeQueue(Generic[M]):
             self._link.suspects -= set(changes).difference(each.change for each in found)
         for planned in found:
             is_offered = may_repeat and planned.size_bytes >= _OFFER_SIZE_BYTES_MIN
-            self._order.add(Entry(planned, mark, sends_data=not (self._is_scan or is_offered)))
+            sends_data = not (self._is_scan or is_offered)
+            self._order.add(Entry(planned, mark, sends_data, is_announced))
         self._release()
 
     # --- Starting requests
@@ -226,7 +235,8 @@ class ChangeQueue(Generic[M]):
             sent = await ports.tasks.run_blocking(build, [each.change for each in items])
             response = None
             if sent.batch.changes and not self._is_stopped:
-                response = await ports.tasks.run_blocking(ports.other.send_changes, sent.batch)
+                batch = self._link.in_order(sent.batch)
+                response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
                 size_bytes += sent.size_bytes
             if self._is_stopped:
                 break

@@ -101,7 +101,7 @@ class RegionStream:
     """
 
     def __init__(
-        self, ports: StreamPorts, wait_for_lane: Callable[[], Awaitable[None]] | None = None
+        self, ports: StreamPorts, wait_for_lane: Callable[[], Awaitable[bool]] | None = None
     ) -> None:
         self._ports = ports
         self._tasks = ports.tasks
@@ -381,6 +381,7 @@ class RegionStream:
                 "the changes that the region still needs have been removed from the log"
             )
             return 0.0
+        self._link.delivered_hlc = self._queue.resume_mark(found.before).hlc
         self._report_current_lag(found.before, found.applied)
         if found.has_records:
             await self._relay_removals(found.changes, found.before)
@@ -484,13 +485,14 @@ class RegionStream:
 
     async def _prepare(self, changes: Sequence[Change], *, is_scan: bool) -> Sequence[Change]:
         """Returns the changes to send. Every list of changes passes here, in order."""
-        has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
-        if self._wait_for_lane is not None and has_settings and not is_scan:
-            await self._wait_for_lane()
         return await self._moves.prepare(await self._withholding.filter(changes), is_scan=is_scan)
 
     async def _enqueue(self, changes: Sequence[Change], position: StreamPosition) -> None:
         """Queues the changes of the log records after `position`."""
+        is_announced = False
+        has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
+        if self._wait_for_lane is not None and has_settings:
+            is_announced = await self._wait_for_lane() and self._link.holds_grants
         try:
             prepared = await self._prepare(changes, is_scan=False)
         except (RegionRejectedError, RegionUnreachableError) as error:
@@ -498,4 +500,4 @@ class RegionStream:
             self._failed_number = max(self._failed_number, position.sequence_number + 1)
             raise
         may_repeat = position.sequence_number < self._attempted_number
-        await self._queue.add(prepared, position, may_repeat=may_repeat)
+        await self._queue.add(prepared, position, may_repeat=may_repeat, is_announced=is_announced)

@@ -19,17 +19,26 @@ import socket
 import struct
 import termios
 import time
-from typing import Any, Final, NamedTuple
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from typing_extensions import override
 
 from rucket.net.http_client import Connection, HttpClient
 
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from http.client import HTTPResponse
+
 QUEUE_DELAY_S: Final = 0.5
 
 _WRITE_BYTES_MIN: Final = 16 * 1024
 _WRITE_BYTES_MAX: Final = 1024 * 1024
-_POLL_MS: Final = 10
+_UNSENT_BYTES_MAX: Final = 256 * 1024
+"""Limits the data that waits in the socket if the peer, and not the network, is slow."""
+
+_WRITE_POLL_MS: Final = 10
+_RESPONSE_POLL_MS: Final = 100
 _ROUND_TRIP_LIFETIME_S: Final = 600.0
 _US_PER_S: Final = 1_000_000
 _INT: Final = struct.Struct("i")
@@ -84,16 +93,21 @@ class _PacedConnection(Connection):
         unsent = memoryview(data)
         while unsent:
             size_bytes = self._wait_for_allowance()
-            super().send(unsent[:size_bytes])
-            unsent = unsent[size_bytes:]
+            allowed, unsent = unsent[:size_bytes], unsent[size_bytes:]
+            while allowed:  # The timeout of `sendall` would limit the duration of the whole call.
+                allowed = allowed[self.sock.send(allowed) :]
+
+    @override
+    def getresponse(self) -> HTTPResponse:
+        # The timeout for the response starts once the whole request has left the socket's buffer.
+        for state in self._watch(select.POLLIN, _RESPONSE_POLL_MS):
+            if not state.unacknowledged_bytes:
+                break
+        return super().getresponse()
 
     def _wait_for_allowance(self) -> int:
         """Waits until more data may be written, and returns how much."""
-        timeout_s = self.sock.gettimeout() or math.inf
-        previous_bytes, progress_at_s = math.inf, 0.0
-        poll = select.poll()
-        poll.register(self.sock, 0)  # Errors and hang-ups are always reported.
-        while (state := _state_of(self.sock)) is not None:
+        for state in self._watch(0, _WRITE_POLL_MS):
             round_trip_s = self._round_trip.update(state.round_trip_us / _US_PER_S)
             allowed_bytes = max(
                 int(state.bytes_per_s * (QUEUE_DELAY_S + 2 * round_trip_s)),
@@ -102,14 +116,26 @@ class _PacedConnection(Connection):
             )
             if (free_bytes := allowed_bytes - state.unacknowledged_bytes) > 0:
                 return min(max(free_bytes, _WRITE_BYTES_MIN), _WRITE_BYTES_MAX)
-            now_s = time.perf_counter()
+        return _WRITE_BYTES_MAX
+
+    def _watch(self, events: int, interval_ms: int) -> Iterator[_SocketState]:
+        """Yields the socket's state repeatedly, until one of `events`, an error or a hang-up.
+
+        Raises:
+            TimeoutError: the peer has acknowledged nothing for the socket's timeout.
+        """
+        previous_bytes, progress_at_s = math.inf, 0.0
+        while self.sock is not None and (state := _state_of(self.sock)) is not None:
+            yield state
+            now_s, timeout_s = time.perf_counter(), self.sock.gettimeout() or math.inf
             if state.unacknowledged_bytes < previous_bytes:
                 previous_bytes, progress_at_s = state.unacknowledged_bytes, now_s
             elif now_s - progress_at_s > timeout_s:
                 raise TimeoutError(f"no data was acknowledged for {timeout_s:g} s")
-            if poll.poll(_POLL_MS):
-                break  # The next write reports the error.
-        return _WRITE_BYTES_MAX
+            poll = select.poll()
+            poll.register(self.sock, events)
+            if poll.poll(interval_ms):
+                return
 
 
 class PacedHttpClient(HttpClient):
@@ -121,5 +147,7 @@ class PacedHttpClient(HttpClient):
     def connect(self) -> Connection:
         self._round_trip = self._round_trip or _ShortestRoundTrip()
         connection = _PacedConnection(self.host, self.port, self._round_trip)
-        connection.sock = super().connect().sock
+        connection.sock = sock = super().connect().sock
+        with suppress(AttributeError, OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
         return connection

@@ -116,17 +116,18 @@ class RestrictionLane:
         self._holds = []
         self._handshake_at_s = -math.inf
 
-    async def wait_until_ahead(self) -> None:
+    async def wait_until_ahead(self) -> bool:
         """Waits briefly until the lane has sent all current changes to identities and buckets.
 
         A grant that the stream delivers first is held until the lane's report arrives, so a client
-        would see the new setting a moment before it works.
+        would see the new setting a moment before it works. Returns whether the lane is ahead.
         """
         context = self._ports.gateway
         applied, _ = context.index.read(applied_position)
         deadline_s = self._now_s() + _HEAD_START_S_MAX
         while self._outbox and self._sent_number < applied and self._now_s() < deadline_s:
             await context.tasks.sleep(_HEAD_START_POLL_S)
+        return self._sent_number >= applied
 
     async def step(self) -> float:
         """Sends the next changes and returns the delay until the next step.

@@ -176,6 +176,21 @@ def for_earlier_release(batch: Batch, cleared: Collection[int], complete_hlc: in
     return _without_gaps(batch, states, changes)[0]
 
 
+def without_later_grants(batch: Batch, complete_hlc: int) -> Batch:
+    """Keeps a batch of objects from carrying a bucket's later grants to an earlier release.
+
+    Args:
+        complete_hlc: The timestamp up to which all changes have arrived.
+    """
+    if any(isinstance(each, SentBucket) for each in batch.changes):
+        return batch
+    states = (
+        _revoking_settings(each, lambda hlc: hlc <= complete_hlc, complete_hlc) or each
+        for each in batch.buckets
+    )
+    return msgspec.structs.replace(batch, buckets=tuple(states))
+
+
 def _revoking_change(change: SentChange, is_cleared: Callable[[int], bool]) -> SentChange | None:
     match change:
         case SentUser():

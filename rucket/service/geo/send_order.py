@@ -11,7 +11,9 @@ not overtake:
     A bucket or its settings             All changes to its objects
     A user, access key or other entity   All changes
 
-Every change also waits for earlier changes to its bucket, and to users and entities.
+Every change also waits for earlier changes to its bucket, and to users and entities. A new version
+does not wait for those that the restriction lane has announced (`rucket.jobs.restrictions`), unless
+its bucket was deleted. Otherwise, one new user would stop all objects behind a large transfer.
 
 A deletion waits for all versions, because any of them may be a copy of the deleted data. There are
 two exceptions, without which common workloads would need a round trip for each object. The source
@@ -31,6 +33,7 @@ from rucket.service.geo.outgoing import size_of
 from rucket.state.causality import change_timestamps
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange, find_changed_versions
 from rucket.state.grants.effects import ATTRIBUTE_EFFECTS, Effect
+from rucket.state.rules.bucket_merging import bucket_state
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -60,6 +63,7 @@ class Planned(NamedTuple):
         keys: The bucket name and key of the object, followed by those of its former names.
         size_bytes: The stored size of a version's data.
         may_grant: Whether an update may widen an ACL or release a lock.
+        was_deleted: Whether a bucket with this name has ever been deleted.
     """
 
     change: Change
@@ -68,6 +72,7 @@ class Planned(NamedTuple):
     keys: tuple[_Key, ...] = ()
     size_bytes: int = 0
     may_grant: bool = False
+    was_deleted: bool = False
 
 
 def plan(snapshot: Snapshot, changes: Sequence[Change]) -> list[Planned]:
@@ -77,7 +82,9 @@ def plan(snapshot: Snapshot, changes: Sequence[Change]) -> list[Planned]:
 
 def _plan(snapshot: Snapshot, change: Change) -> Planned | None:
     if isinstance(change, BucketChange):
-        return Planned(change, Kind.BUCKET, change.name)
+        state = bucket_state(snapshot, change.name)
+        was_deleted = state is None or state.bucket is None or bool(state.removed)
+        return Planned(change, Kind.BUCKET, change.name, was_deleted=was_deleted)
     if not isinstance(change, VersionChange | RemovalChange):
         return Planned(change, Kind.IDENTITY)
     name, keys = change.bucket_name, [(change.bucket_name, change.key)]
@@ -106,6 +113,7 @@ class Entry(Generic[M]):
     Attributes:
         mark: The progress from which the change is found again after a failure.
         sends_data: Whether a small version's data is sent without asking if it is needed.
+        is_announced: Whether the restrictions in the change are already in effect.
         is_rewrite: Whether a new version has had to wait for an earlier change to its key.
         is_ahead: Whether the other region has reported a timestamp in its future.
         open_count: The number of unfinished requests and transfers. It is 0 until the release.
@@ -114,6 +122,7 @@ class Entry(Generic[M]):
     planned: Planned
     mark: M
     sends_data: bool
+    is_announced: bool = False
     is_rewrite: bool = False
     is_ahead: bool = False
     open_count: int = 0
@@ -124,18 +133,24 @@ class _Earlier:
     """A summary of the changes before the one that is being examined."""
 
     has_identity: bool = False
+    has_unannounced_identity: bool = False
     has_version: bool = False
     has_plain_version: bool = False
     buckets: set[str] = field(default_factory=set)
+    unannounced_buckets: set[str] = field(default_factory=set)
     object_buckets: set[str] = field(default_factory=set)
     keys: set[_Key] = field(default_factory=set)
     ordered_keys: set[_Key] = field(default_factory=set)
 
-    def add(self, planned: Planned, *, is_rewrite: bool) -> None:
+    def add(self, entry: Entry[M]) -> None:
+        planned = entry.planned
         if planned.kind is Kind.IDENTITY:
             self.has_identity = True
+            self.has_unannounced_identity |= not entry.is_announced
         elif planned.kind is Kind.BUCKET:
             self.buckets.add(planned.bucket_name)
+            if planned.was_deleted or not entry.is_announced:
+                self.unannounced_buckets.add(planned.bucket_name)
         else:
             self.object_buckets.add(planned.bucket_name)
             self.keys.update(planned.keys)
@@ -143,7 +158,7 @@ class _Earlier:
                 self.ordered_keys.update(planned.keys)
             if planned.kind is not Kind.DELETION:
                 self.has_version = True
-                self.has_plain_version |= not is_rewrite
+                self.has_plain_version |= not entry.is_rewrite
 
 
 class SendOrder(Generic[M]):
@@ -233,7 +248,7 @@ class SendOrder(Generic[M]):
             elif not is_blocked:
                 sequence.append(entry)
                 summary = in_sequence
-            summary.add(planned, is_rewrite=entry.is_rewrite)
+            summary.add(entry)
             if entry in self._postponed and not (postponed_count := postponed_count - 1):
                 break  # Newer changes would be ahead of the clock too, and delay their batch.
         return versions, sequence
@@ -260,12 +275,12 @@ def _waits(entry: Entry[M], before: _Earlier, in_sequence: _Earlier) -> bool:
     if planned.kind is Kind.BUCKET:
         has_objects = any(name in each.object_buckets for each in both)
         return has_objects or before.has_identity or name in before.buckets
-    if any(each.has_identity or name in each.buckets for each in both):
-        return True
-    if planned.may_grant:
-        return name in before.object_buckets
     if planned.kind is not Kind.NEW_VERSION:
-        return not before.keys.isdisjoint(planned.keys)
+        has_settings = any(each.has_identity or name in each.buckets for each in both)
+        has_objects = planned.may_grant and name in before.object_buckets
+        return has_settings or has_objects or not before.keys.isdisjoint(planned.keys)
+    if any(each.has_unannounced_identity or name in each.unannounced_buckets for each in both):
+        return True
     is_blocked = any(planned.keys[0] in each.ordered_keys for each in both)
     entry.is_rewrite |= is_blocked
     return is_blocked

@@ -133,6 +133,7 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
         (region_window, "INITIAL_SIZE_BYTES", 16_384),
         (region_window, "SIZE_BYTES_MAX", 65_536),
         (region_window, "_SIZE_BYTES_MIN", 4096),
+        (region_window, "_PROBE_SIZE_BYTES_MAX", 1000),
         (region_window, "_BATCH_SIZE_BYTES_MIN", 1000),
         (region_window, "_PIECE_SIZE_BYTES_MIN", 4096),
         (full_sync, "_ROWS_PER_STEP", 3),

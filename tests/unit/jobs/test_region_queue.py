@@ -1,0 +1,94 @@
+"""What a region stream sends while transfers run in the background."""
+
+import asyncio
+
+import pytest
+
+from rucket.model.configurations import POLICY
+from rucket.model.errors import OverloadedError
+from rucket.model.region_messages import SentRemoval, SentVersion
+from rucket.state.commands import ChangeObject, DeleteObject, ObjectChanges, PutBucketConfiguration
+from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
+
+PUBLIC = (
+    b'{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", '
+    b'"Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/*"}]}'
+)
+
+
+def _record_batches(pair):
+    batches, send = [], pair.peer.send_changes
+    pair.peer.send_changes = lambda batch: batches.append(batch) or send(batch)
+    return batches
+
+
+@pytest.mark.parametrize("size_bytes", [SMALL, LARGE])
+async def test_an_earlier_release_gets_no_policy_before_the_deletions_that_precede_it(size_bytes):
+    async with synced_pair() as pair:
+        pair.put("secret")
+        await pair.run()
+        batches = _record_batches(pair)
+        pair.put("backlog", size_bytes)
+        pair.apply(DeleteObject, 1, "secret", bucket_name="bucket", region="us")
+        pair.apply(PutBucketConfiguration, 1, "bucket", POLICY, PUBLIC, region="us")
+        await pair.run()
+
+    deletes = [any(isinstance(change, SentRemoval) for change in each.changes) for each in batches]
+    grants = [any(POLICY in state.changed for state in each.buckets) for each in batches]
+    assert deletes.index(True) < grants.index(True)
+
+
+async def test_a_large_version_is_completed_with_its_current_acl():
+    async with synced_pair() as pair:
+        batches, private = _record_batches(pair), ObjectChanges(acl=b"private")
+        pair.put("key", LARGE)
+        pair.before_read = [
+            lambda: pair.apply(ChangeObject, 1, "key", None, private, bucket_name="bucket")
+        ]
+        await pair.run()
+
+    versions = [
+        each for batch in batches for each in batch.changes if isinstance(each, SentVersion)
+    ]
+    assert [each.metadata.acl for each in versions if each.upload_id] == [b"private"]
+
+
+async def test_a_stream_that_keeps_failing_locally_does_not_report_following():
+    async with synced_pair() as pair:
+        pair.put("key", LARGE)
+        pair.errors["key"] = OverloadedError("too many open files")
+        await pair.run(20)
+        for _ in range(20):
+            await pair.run(1)
+            assert "too many open files" in (await pair.view()).reason
+        pair.errors.clear()
+        await pair.run()
+        assert await pair.claims_no_lag()
+
+
+async def test_a_paused_stream_starts_no_requests():
+    async with synced_pair() as pair:
+        pair.put("key", LARGE)
+        await pair.run(1)
+        pair.node.clock.now_ms += 10_000
+        for _ in range(200):
+            await asyncio.sleep(0)
+        assert not pair.peer.objects
+        while not pair.peer.objects:
+            await pair.run(1)
+
+
+async def test_data_that_arrived_before_a_restart_is_not_sent_again():
+    async with synced_pair() as pair:
+        pair.put("key", 100_000)
+        pair.fails_commit = lambda: True
+        await pair.run(1)
+        for _ in range(200):
+            await asyncio.sleep(0)
+        assert pair.peer.objects == pair.objects
+        pair.fails_commit = lambda: False
+        pair.restart()
+        batches = _record_batches(pair)
+        await pair.run()
+
+    assert [each.data for batch in batches for each in batch.changes] == [None]

@@ -8,7 +8,7 @@ from rucket.model.errors import OperatingError, RegionUnreachableError, ServiceU
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.delivery import TIMEOUT_S
-from rucket.service.geo.moves import MoveOrder
+from rucket.service.geo.moves import require_replacements
 from rucket.service.geo.placement import placement_of
 from rucket.state.changes import RemovalChange
 
@@ -32,19 +32,17 @@ async def prepare_global_move(
     deletion = RemovalChange(bucket.bucket_id, bucket.name, key, move=move)
 
     async def deliver(peer: Peer) -> None:
-        region, tasks = context.settings.region, peer.messages
-        order = MoveOrder(region, tasks, context.index.query, coordinator.outgoing, peer.region)
+        region, outgoing = context.settings.region, coordinator.outgoing
         try:
-            is_ready = bool(await tasks.within(TIMEOUT_S, order.prepare([deletion])))
+            delivery = require_replacements(region, context.index, outgoing, peer, [deletion])
+            await peer.messages.within(TIMEOUT_S, delivery)
         except RegionUnreachableError:
-            return  # The stream keeps the order once the region is reachable again.
-        except (OperatingError, TimeoutError):
-            is_ready = False
-        if not is_ready:
+            return  # Whatever sends the deletion to that region later repeats the check.
+        except (OperatingError, TimeoutError) as error:
             raise ServiceUnavailable(
                 f"Region {peer.name} has not stored the copy yet. Wait until the copy's "
                 "replication status is COMPLETED."
-            )
+            ) from error
 
     peers = list(coordinator.keys.peers.values())
     await for_each_concurrently(context.tasks, peers, deliver, len(peers))

@@ -20,6 +20,7 @@ from rucket.model.region_messages import Result
 from rucket.service.geo.delivery import MERGED, deliver
 from rucket.service.geo.grant_order import order_of_global_write
 from rucket.service.geo.key_state import state_of
+from rucket.service.geo.moves import require_replacements
 from rucket.service.geo.peers import Peer, majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import VersionChange, changes_of
@@ -133,6 +134,9 @@ class GlobalWrites:
         change instead. The later change may not have been acknowledged, so it could still be lost.
         """
         bucket, changes, batch = write
+        await require_replacements(
+            self._settings.region, self._index, self._outgoing, peer, changes
+        )
         for _ in range(_ROUNDS_MAX):
             results = await deliver(peer, self._outgoing, batch)
             if Result.WANTED not in results:  # Otherwise, a version vanished during its transfer.

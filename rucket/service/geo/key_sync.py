@@ -28,6 +28,7 @@ from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, delive
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.key_histories import read_histories
 from rucket.service.geo.key_state import newest_versions, removals_of, state_of
+from rucket.service.geo.moves import require_replacements
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
@@ -213,6 +214,8 @@ class KeySync:
         Returns:
             None if the peer runs a release that does not support the request.
         """
+        region, index = self._context.settings.region, self._context.index
+        await require_replacements(region, index, self._outgoing, peer, changes)
         encoded = await self._encode(changes)
         encoded.check_complete()
         request = KeyRequest(encoded.batch, bucket_name, ())

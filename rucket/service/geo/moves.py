@@ -37,11 +37,12 @@ from rucket.state.object_versions import name_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.ports.index import Snapshot
+    from rucket.ports.index import IndexReader, Snapshot
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.geo.move_links import DependentDeletion
     from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
+    from rucket.service.geo.peers import Peer
     from rucket.state.changes import Change
 
 T = TypeVar("T")
@@ -202,3 +203,20 @@ class MoveOrder:
             f"cannot store a moved object in region {self._peer.name} yet, because {reason}. That "
             "region keeps the object under its former name in the meantime"
         )
+
+
+async def require_replacements(
+    region: str,
+    index: IndexReader,
+    outgoing: OutgoingChanges,
+    peer: Peer,
+    changes: Sequence[Change],
+) -> None:
+    """Like `MoveOrder.prepare`, for changes that a gateway must send in full.
+
+    Raises:
+        OperatingError: The peer has the source of a move, and has not stored the replacement.
+    """
+    order = MoveOrder(region, peer.messages, index.query, outgoing, peer.region)
+    if len(await order.prepare(changes)) < len(changes):
+        raise RegionRejectedError(f"a moved object cannot be delivered to region {peer.name}")

@@ -4,12 +4,14 @@ import itertools
 
 import pytest
 
+from rucket.jobs import region_window
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo import renames, sending
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state.commands import EndStream
 from rucket.state.rows import find_bucket, find_object
+from rucket.wire.s3.extensions import transfers
 from tests.simulation.geo.coordinated import NAMES, run_coordinated, status_of
 from tests.simulation.geo.run import small_limits
 from tests.simulation.geo.ways import Way
@@ -147,8 +149,6 @@ def test_a_move_into_a_new_bucket_precedes_the_deletion_of_the_old_bucket():
 
 @pytest.mark.parametrize("consistency", ["Regional", "Global"])
 def test_a_move_that_encrypts_transfers_the_data_first(monkeypatch, pieces, consistency):
-    monkeypatch.setattr(sending, "PIECE_SIZE_BYTES", 1 << 20)  # Pieces must hold whole chunks.
-
     async def story(regions):
         await _prepare(regions, consistency=consistency)
         await regions.do("eu", "PUT /two?encryption=", _SSE)
@@ -158,7 +158,27 @@ def test_a_move_that_encrypts_transfers_the_data_first(monkeypatch, pieces, cons
         await _watch(regions, "one/key", "two/key")
         assert set(pieces) == {"ap", "us"}
 
-    run_coordinated(story, encryption={name: ObjectEncryption(ring(1)) for name in NAMES})
+    with monkeypatch.context() as patch:  # A piece must hold whole encrypted chunks.
+        patch.setattr(sending, "PIECE_SIZE_BYTES", 1 << 20)
+        patch.setattr(region_window, "_PIECE_SIZE_BYTES_MIN", 1 << 20)
+        patch.setattr(region_window, "_PIECE_SIZE_BYTES_MAX", 1 << 20)
+        run_coordinated(story, encryption={name: ObjectEncryption(ring(1)) for name in NAMES})
+
+
+def test_a_global_deletion_keeps_the_order_for_a_region_that_was_unreachable(monkeypatch):
+    async def skip(*_):
+        pass
+
+    monkeypatch.setattr(transfers, "prepare_global_move", skip)
+
+    async def story(regions):
+        await _prepare(regions, consistency="Global")
+        regions.stall_replication()
+        await _move(regions, "one/key", "two/key")
+        await regions.tasks.sleep(5)
+        await _watch(regions, "one/key", "two/key")
+
+    run_coordinated(story)
 
 
 def test_an_earlier_release_receives_the_data_first(monkeypatch):

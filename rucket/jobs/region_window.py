@@ -13,7 +13,7 @@ import math
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.errors import RegionUnreachableError
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.rate_meter import RateMeter
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class LinkWindow:
         """Waits until a request may start. The caller must not be cancelled, and must `release`."""
         if self._clock.monotonic_s() - self._loaded_at_s > _IDLE_S_MAX:
             # The link may have become slower since it last carried a load.
-            self.size_bytes = min(self.size_bytes, self._initial_bytes)
+            self.size_bytes, self._is_measured = min(self.size_bytes, self._initial_bytes), False
         waiter = _Waiter(traffic, size_bytes, self._tasks.promise())
         self._waiters.append(waiter)
         self._admit()
@@ -134,8 +134,8 @@ class LinkWindow:
             self._loaded_at_s = now_s
 
     def record_failure(self, reservation: Reservation, error: Exception) -> None:
-        """Shrinks the window if a request got no response, so that the next attempt can finish."""
-        if isinstance(error, RegionUnreachableError):
+        """Shrinks the window, because the link or the other region may be overloaded."""
+        if isinstance(error, RegionUnreachableError | RegionRejectedError):
             reduced_bytes = max(reservation.window_bytes // _FAILURE_DIVISOR, _SIZE_BYTES_MIN)
             self.size_bytes = min(self.size_bytes, reduced_bytes)
             self._is_measured = False

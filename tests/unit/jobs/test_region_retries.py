@@ -92,7 +92,8 @@ async def test_every_node_reports_a_pending_version_until_it_is_deleted():
         assert await pair.claims_no_lag()
 
 
-async def test_versions_that_remain_unreadable_do_not_starve_the_others():
+async def test_versions_that_remain_unreadable_do_not_starve_the_others(monkeypatch):
+    monkeypatch.setattr("rucket.jobs.region_retries._RETRIED_PER_PAGE", 100)
     async with synced_pair() as pair:
         for number in range(250):
             pair.put(str(number))

@@ -42,6 +42,7 @@ from rucket.model.errors import (
     RegionRejectedError,
     RegionUnreachableError,
 )
+from rucket.model.grant_order import DeliveryProgress
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.holds import Hold, HoldReason
 from rucket.model.records import StreamPosition
@@ -140,6 +141,13 @@ class RegionStream:
     def replicated(self) -> dict[str, int] | None:
         """The other region's bucket replication progress (`RegionHandshake`)."""
         return self._handshakes.replicated
+
+    def progress(self) -> DeliveryProgress | None:
+        """Returns what has been delivered by bucket, or None if the stored position must do."""
+        if self._position is None or self._filling is not None or self._retries.has_unrecorded:
+            return None
+        marks = self._queue.bucket_marks()
+        return DeliveryProgress(self._position.hlc, {name: marks[name].hlc + 1 for name in marks})
 
     def job(self) -> Job:
         """Returns the replication job.

@@ -167,6 +167,7 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer, limit)
         lane = RestrictionLane(_lane_ports(job_ports, lane_clients[name], observer))
         stream = RegionStream(ports, lane.wait_until_ahead)
+        lane.stream_progress = stream.progress
         backlog = BacklogWatch(context, tasks, stream, logs[1])
         comparison = RegionComparison(
             _comparison_ports(job_ports, client),

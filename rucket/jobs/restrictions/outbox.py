@@ -126,7 +126,7 @@ class Outbox:
     @property
     def has_settings(self) -> bool:
         """Whether changes to identities or bucket settings are waiting to be sent."""
-        return bool(self._settings.changes)
+        return bool(self._settings.changes) or self._settings.is_scanning
 
     @property
     def is_empty(self) -> bool:

@@ -119,6 +119,7 @@ class RegionStream:
             lambda find: ports.tasks.run_blocking(ports.index.read, find),
             ports.outgoing,
             ports.other,
+            lambda deletion: self._retries.skip(deletion),  # noqa: PLW0108 -- created below
         )
         self.lag_reported_at_s = -math.inf
         self._created_hlc = self._now_hlc()

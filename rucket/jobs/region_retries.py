@@ -20,7 +20,6 @@ from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import (
     PendingBacklog,
     pending_backlog,
-    pending_note,
     pending_versions,
 )
 from rucket.state.cluster_version import cluster_version
@@ -121,9 +120,7 @@ class Retries:
                     each.reason,
                 )
             if has_notes:
-                await self._commit(
-                    [pending_note(each.change, each.size_bytes, each.reason) for each in new]
-                )
+                await self._commit([each.note for each in new])
             else:
                 self._owe_sync(min(each.version.hlc for each in page), applied_hlc)
             del self._skipped[: len(page)]
@@ -178,7 +175,7 @@ class Retries:
         else:
             self._after = b""
             self._pause()
-        await self.queue.add(await self._prepare([each.change for each in self._page]), None)
+        await self.queue.add(await self._prepare([each.retried for each in self._page]), None)
 
     async def _resolve_page(self) -> bool:
         """Deletes the notes of the versions whose current state the other region confirms.
@@ -187,18 +184,20 @@ class Retries:
         """
         ports, resolved = self._ports, []
         page, self._page = self._page, []
+        allowed = set(await self._prepare([each.retried for each in page]))
+        page = [each for each in page if each.retried in allowed]
         while page:
-            changes = [each.change for each in page]
+            changes = [each.retried for each in page]
             sent = await ports.tasks.run_blocking(
                 partial(ports.outgoing.build_batch, changes, with_data=False, data_size_bytes_max=0)
             )
-            unconfirmed = {each.version.change for each in sent.unreadable}
+            unconfirmed: set[Change] = {each.version.change for each in sent.unreadable}
             if sent.batch.changes:
                 response = await ports.tasks.run_blocking(ports.other.send_changes, sent.batch)
                 results = zip(sent.sources, response.results, strict=True)
                 unconfirmed |= {changes[source] for source, each in results if each not in MERGED}
             covered, page = page[: sent.change_count], page[sent.change_count :]
-            resolved += [each for each in covered if each.change not in unconfirmed]
+            resolved += [each for each in covered if each.retried not in unconfirmed]
         for start in range(0, len(resolved), _PAGE_SIZE):
             page = resolved[start : start + _PAGE_SIZE]
             await self._commit([StreamNote(each.note_key, None) for each in page])

@@ -30,6 +30,7 @@ from rucket.service.geo.move_links import (
     may_complete_move,
     split_ready,
 )
+from rucket.service.geo.pending import PendingVersion
 from rucket.service.geo.sending import send_in_pieces
 from rucket.state.changes import VersionChange
 from rucket.state.object_versions import name_of
@@ -56,22 +57,39 @@ class _Read(Protocol):
     def __call__(self, find: Callable[[Snapshot], T], /) -> Awaitable[T]: ...
 
 
+def _as_pending(deletion: DependentDeletion) -> PendingVersion:
+    change, is_marker = deletion.change, isinstance(deletion.change, VersionChange)
+    version = change.version if is_marker else deletion.replacement.version
+    assert version is not None, "a move names its versions"
+    reason = f"the object was moved to {'/'.join(deletion.destination)}, which must arrive first"
+    location = change.bucket_id, change.bucket_name, change.key
+    return PendingVersion(*location, version, 0, reason, is_removal=not is_marker)
+
+
 class MoveOrder:
     """Keeps the deletions that complete moves from overtaking their replacements.
 
     Args:
         region: The name of the local region.
         read: Runs a function on a snapshot of the index.
+        skip: Takes over a deletion that `prepare` omits, and retries it later.
     """
 
     def __init__(
-        self, region: str, tasks: Tasks, read: _Read, outgoing: OutgoingChanges, peer: PeerRegion
+        self,
+        region: str,
+        tasks: Tasks,
+        read: _Read,
+        outgoing: OutgoingChanges,
+        peer: PeerRegion,
+        skip: Callable[[PendingVersion], None] = lambda _: None,
     ) -> None:
         self._region = region
         self._tasks = tasks
         self._read = read
         self._outgoing = outgoing
         self._peer = peer
+        self._skip = skip
 
     async def prepare(
         self, changes: Sequence[Change], *, is_scan: bool = False
@@ -79,7 +97,7 @@ class MoveOrder:
         """Delivers the replacements that `changes` depend on, and returns the changes to send.
 
         A deletion is omitted if its replacement cannot be delivered, because the peer may then have
-        the only readable copy. A later comparison sends that deletion.
+        the only readable copy.
 
         Args:
             is_scan: Whether the changes come from stored rows instead of the log.
@@ -117,6 +135,7 @@ class MoveOrder:
             for each in urgent:
                 if each.replacement in failed:
                     withheld.add(each.change)
+                    self._skip(_as_pending(each))
                     protected.add(each.source[:2])
         return withheld
 

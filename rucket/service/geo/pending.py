@@ -15,7 +15,7 @@ import msgspec
 
 from rucket.model.errors import CorruptionError
 from rucket.model.records import UNDECODABLE, Record, VersionName
-from rucket.state.changes import VersionChange
+from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.commands import StreamNote
 from rucket.state.rows import ordered
 from rucket.state.rules.stream_rules import stream_note, stream_notes
@@ -31,7 +31,12 @@ _REASON_LENGTH_MAX: Final = 400
 
 
 class PendingVersion(Record, frozen=True):
-    """A version that another region has not confirmed, and the reason why it was not delivered."""
+    """A version that another region has not confirmed, and the reason why it was not delivered.
+
+    Attributes:
+        is_removal: Whether the key's tombstone is pending instead, because `version` replaces the
+            deleted object under another name (`rucket.service.geo.moves`).
+    """
 
     bucket_id: int
     bucket_name: str
@@ -39,11 +44,23 @@ class PendingVersion(Record, frozen=True):
     version: VersionName
     size_bytes: int
     reason: str
+    is_removal: bool = False
 
     @property
     def change(self) -> VersionChange:
         """The change that sends the current state of the version."""
         return VersionChange(self.bucket_id, self.bucket_name, self.key, self.version)
+
+    @property
+    def retried(self) -> VersionChange | RemovalChange:
+        """The change that a retry sends."""
+        return RemovalChange(0, self.bucket_name, self.key) if self.is_removal else self.change
+
+    @property
+    def note(self) -> StreamNote:
+        """The note that makes a stream send the change until the other region confirms it."""
+        stored = msgspec.structs.replace(self, reason=self.reason[:_REASON_LENGTH_MAX])
+        return StreamNote(self.note_key, msgspec.msgpack.encode(stored))
 
     @property
     def note_key(self) -> bytes:
@@ -68,8 +85,7 @@ def pending_note(change: VersionChange, size_bytes: int, reason: str) -> StreamN
     """Returns the note that makes a stream send a version until the other region confirms it."""
     assert change.version is not None, "the change identifies a single version"
     location = change.bucket_id, change.bucket_name, change.key
-    pending = PendingVersion(*location, change.version, size_bytes, reason[:_REASON_LENGTH_MAX])
-    return StreamNote(pending.note_key, msgspec.msgpack.encode(pending))
+    return PendingVersion(*location, change.version, size_bytes, reason).note
 
 
 def is_pending(

@@ -194,12 +194,13 @@ def test_an_earlier_release_receives_the_data_first(monkeypatch):
     run_coordinated(story)
 
 
-def test_the_source_stays_while_its_replacement_is_unreadable(monkeypatch):
+@pytest.mark.parametrize("versioning", ["", "Enabled"])
+def test_the_source_stays_while_its_replacement_is_unreadable(monkeypatch, versioning):
     def fail(*_):
         raise FileNotFoundError
 
     async def story(regions):
-        await _prepare(regions)
+        await _prepare(regions, versioning=versioning)
         monkeypatch.setattr(renames, "find_former_version", lambda *_: None)
         monkeypatch.setattr(OutgoingChanges, "read_range", fail)
         await _move(regions, "one/key", "two/key")
@@ -208,6 +209,9 @@ def test_the_source_stays_while_its_replacement_is_unreadable(monkeypatch):
             await regions.tasks.sleep(0.1)
         await regions.do("us", "HEAD /one/later")
         assert (await regions.do("us", "GET /one/key")).body.decode() == BODY
+
+        monkeypatch.undo()
+        await _watch(regions, "one/key", "two/key")
 
     run_coordinated(story)
 

@@ -198,7 +198,7 @@ class RegionWitness(EventWitness):
                 return True
 
     def _awaits_replacement(self, change: Change) -> bool:
-        """Whether a change is a move's deletion that may be withheld until a comparison."""
+        """Whether a change is a move's deletion that may be pending with its replacement."""
         return may_complete_move(change) and any(
             pending_versions(self._rows, STREAM_PREFIX + other, 1) for other in self.peers
         )

@@ -218,15 +218,31 @@ class _ObjectCodec(Codec[ObjectMetadata]):
     Like `_StatisticsCodec`, it is faster than `ExtensibleCodec`.
     """
 
-    _BASE_FIELD_COUNT = ObjectMetadata.__struct_fields__.index("arrived_hlc")
-
     @override
     def encode(self, record: ObjectMetadata) -> bytes:
-        values = msgspec.structs.astuple(record)
-        is_extended = any(values[self._BASE_FIELD_COUNT :])
-        return self._prefix + _encoder.encode(
-            values if is_extended else values[: self._BASE_FIELD_COUNT]
-        )
+        return self._prefix + _encoder.encode(_stored_fields(record))
+
+
+class EmbeddingCodec(Codec[T]):
+    """A codec for records that contain a version, which it encodes as `_ObjectCodec` does."""
+
+    @override
+    def encode(self, record: T) -> bytes:
+        assert isinstance(record, msgspec.Struct), "only a record has fields"
+        values = [
+            _stored_fields(each) if isinstance(each, ObjectMetadata) else each
+            for each in msgspec.structs.astuple(record)
+        ]
+        return self._prefix + _encoder.encode(values)
+
+
+_OBJECT_BASE_FIELD_COUNT = ObjectMetadata.__struct_fields__.index("arrived_hlc")
+
+
+def _stored_fields(metadata: ObjectMetadata) -> tuple[object, ...]:
+    values = msgspec.structs.astuple(metadata)
+    is_extended = any(values[_OBJECT_BASE_FIELD_COUNT:])
+    return values if is_extended else values[:_OBJECT_BASE_FIELD_COUNT]
 
 
 BUCKET = Codec(BucketInfo)
@@ -236,7 +252,7 @@ OBJECT_SUMMARY = Codec(ObjectSummary)
 """Decodes an object summary from a row written by `OBJECT`."""
 
 CONTENT = Codec(Content)
-UPLOAD = Codec(MultipartUpload)
+UPLOAD = EmbeddingCodec(MultipartUpload)
 PART = Codec(Part)
 COMPLETED_UPLOAD = Codec(CompletedUpload)
 USER = Codec(User)
@@ -245,7 +261,7 @@ REGION_NODE = ExtensibleCodec(ClusterNode, 6)
 AGREED_PLACEMENT = Codec(AgreedPlacement)
 STREAM_POSITION = Codec(StreamPosition)
 TOMBSTONE = ExtensibleCodec(Tombstone, 5)
-CONFLICT = Codec(Conflict)
+CONFLICT = EmbeddingCodec(Conflict)
 REGISTER = Codec(Register)
 
 

@@ -20,7 +20,7 @@ from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.state.commands import SetAsideEvent
 from rucket.state.outcomes import Committed
-from rucket.state.rows import Codec, decode_ordered, ordered, prefix_end
+from rucket.state.rows import Codec, EmbeddingCodec, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
@@ -34,7 +34,7 @@ class Totals(Record, frozen=True):
     size_bytes: int = 0
 
 
-EVENT: Final = Codec(SetAsideEvent)
+EVENT: Final = EmbeddingCodec(SetAsideEvent)
 _TOTALS: Final = Codec(Totals)
 _TABLE: Final = Table.SET_ASIDE_EVENTS
 _EVENTS, _DUE, _TARGETS = b"e", b"d", b"t"

@@ -24,6 +24,7 @@ from rucket.ports.commits import Commits
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
+from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteObject, NoteStream, StreamNote
 from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
@@ -132,12 +133,13 @@ class DetachedCommits(Commits):
         self._commits = commits
         self._index = index
         self._configured_region = configured_region
+        self._checked_epoch: int | None = None
+        self._is_restored = False
 
     @override
     async def commit(self, command: Record) -> Record:
         if "region" in command.__struct_fields__:
-            with self._index.snapshot() as snapshot:
-                region = self._region_for(snapshot, command)
+            region = self._index.read(lambda snapshot: self._region_for(snapshot, command))
             if region:
                 command = msgspec.structs.replace(command, region=region)
         return await self._commits.commit(command)
@@ -145,9 +147,13 @@ class DetachedCommits(Commits):
     def _region_for(self, snapshot: Snapshot, command: Record) -> str:
         if stored := stored_region_name(snapshot):
             return stored
+        # A restore writes its note before any bucket or user, which advance the epoch. Unlike the
+        # note, the epoch is cached, so an ordinary write opens no snapshot here.
+        if (epoch := authorization_epoch(snapshot)) != self._checked_epoch:
+            self._is_restored, self._checked_epoch = is_restored_region(snapshot), epoch
         # The lifecycle rules in a backup may be outdated, so rejoining must undo their deletions.
         is_expiration = isinstance(command, DeleteObject) and command.expiration is not None
-        return self._configured_region if not is_expiration and is_restored_region(snapshot) else ""
+        return self._configured_region if self._is_restored and not is_expiration else ""
 
     @override
     async def sync(self) -> None:

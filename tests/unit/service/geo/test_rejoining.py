@@ -65,6 +65,7 @@ async def restore(sites, source, *, is_released=False):
     if not is_released:
         commits = DetachedCommits(site._log, site.index, "eu")
         site.gateway = replace(site.gateway, commits=commits)
+        await site.commit(commands.DeleteUser, "nobody")  # The server has served requests before.
     await site.restore(source)
     if is_released:
         site.index.delete(Table.STREAMS, b"rejoin\0\0region")

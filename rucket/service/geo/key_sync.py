@@ -93,15 +93,21 @@ class KeySync:
         self._relays: set[tuple[str, Change]] = set()
         self.peers = {peer.name: peer for peer in peers}
 
-    async def push(self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]) -> None:
+    async def push(
+        self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]
+    ) -> list[ObjectRef]:
         """Send the local state of a bucket and some of its objects to a peer, and wait for the
         merge.
+
+        Returns:
+            The versions that the peer has deleted or replaced, or does not admit.
 
         Raises:
             OperatingError: the region is unreachable, or did not merge everything in time.
         """
         self._check_joined()
         changes = await self._context.index.resolve(self._changes, bucket_name, refs, state_of)
+        gone: list[ObjectRef] = []
 
         async def send(peer: Peer) -> bool:
             # The peer usually has most versions, so the first pass carries no data.
@@ -115,6 +121,11 @@ class KeySync:
                 )
                 results = zip(encoded.sources, response.results, strict=True)
                 wanted += [subset[source] for source, result in results if result not in MERGED]
+                gone.extend(
+                    ObjectRef(sent.key, name_of(sent.metadata))
+                    for sent, result in zip(encoded.batch.changes, response.results, strict=True)
+                    if isinstance(sent, SentVersion) and result is Result.GONE
+                )
             while wanted:
                 encoded = await self._encode(wanted, with_data=True)
                 if not await deliver(peer, self._outgoing, encoded) <= MERGED:
@@ -124,6 +135,7 @@ class KeySync:
 
         if not await reach_quorum(self._context.tasks, [peer], 1, send, TIMEOUT_S):
             raise RegionUnreachableError(f"region {peer.name} did not confirm the changes")
+        return gone
 
     async def pull(
         self,

@@ -35,6 +35,7 @@ from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.s3.version_lookup import look_up_version
+from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
 from rucket.wire.s3.cross_region.forwarding import (
     buffer_body,
@@ -212,13 +213,32 @@ async def _execute_in_home_region(
         # The home region would report success for a version that it has not received yet.
         keys = coordinator.keys
         try:
-            await keys.push(keys.peers[home], bucket.name, refs)
+            gone = await keys.push(keys.peers[home], bucket.name, refs)
         except OperatingError as error:
             raise region_unreachable_error(home) from error
+        named = {ref.key for ref in refs if ref.version is not None or not is_deletion}
+        await _refuse_undecided(context, home, bucket, [ref for ref in gone if ref.key in named])
     response = await buffer_response(await forward(exchange, context, home, body.raw))
     if response.status < HTTPStatus.MULTIPLE_CHOICES:
         await _pull(context, home, bucket, refs)
     return response
+
+
+async def _refuse_undecided(
+    context: ServiceContext, home: str, bucket: BucketInfo, gone: list[ObjectRef]
+) -> None:
+    """Refuses a request for a version that the home region lacks and has no tombstone for.
+
+    The home region would report a successful deletion, but the version would remain here.
+    """
+    if gone:
+        await _pull(context, home, bucket, gone)
+    for ref in gone:
+        if await context.index.look_up(find_version, bucket.bucket_id, ref.key, ref.version):
+            raise ServiceUnavailable(
+                f"The home region {home} may have deleted a requested version long ago. Nothing "
+                "was changed. An operator must keep or delete it with `rucket geo resolve`."
+            )
 
 
 async def _listed_objects(

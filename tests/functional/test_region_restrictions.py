@@ -44,7 +44,6 @@ def test_only_the_restricting_part_of_a_policy_overtakes_a_large_overwrite(tmp_p
 
         eu.put_object(Bucket="busy", Key="secret", Body=os.urandom(200 * SLOW_BYTES_PER_S))
         _publish(eu, "busy", "secret")
-        eu.put_object(Bucket="quiet", Key="new", Body=b"small")
         _publish(eu, "quiet", "")
         wait_until(lambda: not is_public("busy", "old"), "the restriction has arrived")
         wait_until(lambda: is_public("quiet", "secret"), "the other bucket is public")

@@ -141,6 +141,13 @@ def test_damage_is_found_by_reads_the_scrubber_and_verify(tmp_path):
         await_refetch(3)
 
         damage(local)
+        with pytest.raises(ClientError):
+            s3.copy_object(
+                Bucket="bucket", Key="copy", CopySource="bucket/key", ChecksumAlgorithm="SHA256"
+            )
+        await_refetch(4)
+
+        damage(local)
         damage(other)
         for server in (local, other):
             verified = _run(server, "geo", "verify", "--data")

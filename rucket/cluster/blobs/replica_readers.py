@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
@@ -61,24 +62,37 @@ def open_remote_replica(
 
 
 class ReplicatedReader:
-    """A `BlobReader` that fails over to another replica when a read fails."""
+    """A `BlobReader` that fails over to another replica when a read fails.
 
-    __slots__ = ("_blob_id", "_peers", "_reader", "size_bytes")
+    A replica that has failed stays open, because the other replicas may be damaged in other places.
+    """
+
+    __slots__ = ("_blob_id", "_failed", "_peers", "_reader", "size_bytes")
 
     def __init__(self, blob_id: BlobId, reader: BlobReader, peers: list[BlobPeer]) -> None:
         self._blob_id = blob_id
         self._reader = reader
         self._peers = peers
+        self._failed: tuple[BlobReader, ...] = ()
         self.size_bytes = reader.size_bytes
 
     def read(self, offset: int, size_bytes: int) -> bytes:
         """See `BlobReader.read`."""
+        try:
+            return self._read_with_failover(offset, size_bytes)
+        except FAILOVER_ERRORS:
+            for reader in self._failed:
+                with suppress(*FAILOVER_ERRORS):
+                    return reader.read(offset, size_bytes)
+            raise
+
+    def _read_with_failover(self, offset: int, size_bytes: int) -> bytes:
         while True:
             try:
                 return self._reader.read(offset, size_bytes)
             except FAILOVER_ERRORS as error:
                 replica = open_remote_replica(self._peers, self._blob_id, error, offset, size_bytes)
-            self._reader.close()
+            self._failed += (self._reader,)
             self._reader = replica
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
@@ -90,7 +104,8 @@ class ReplicatedReader:
 
     def close(self) -> None:
         """See `BlobReader.close`."""
-        self._reader.close()
+        for reader in (self._reader, *self._failed):
+            reader.close()
 
 
 class _RemoteReader:

@@ -111,6 +111,9 @@ LOST_AFTER_S: Final = 30.0
 the blob may have been deleted by a command that this node has not applied yet.
 """
 
+REPLACEMENT_RETRY_S: Final = 30.0
+"""The pause after a failed replacement of a damaged file, whose sources may be damaged too."""
+
 MISSING_MAX: Final = 10_000
 PENDING_MAX: Final = 100_000
 """The maximum numbers of missing and pending blobs to track. They take up to 30 MB of memory."""
@@ -728,7 +731,11 @@ class ReplicaRepairer:
             del self._missing[blob_id]
             self._damaged.discard(blob_id)
             return False
-        self._missing[blob_id].missing_since_s = None
+        wanted = self._missing[blob_id]
+        wanted.missing_since_s = None
+        is_postponed = wanted.has_failed and self._ports.clock.monotonic_s() < wanted.due_s
+        if is_postponed and blob_id in self._damaged:
+            return False
         is_degraded = census.spare_count < full_spare_count(
             blob_id, members.map.policy.replica_count
         )
@@ -752,6 +759,11 @@ class ReplicaRepairer:
         elif now_s - wanted.missing_since_s >= LOST_AFTER_S:
             self._lost.add(census)
             del self._missing[census.blob_id]
+
+    def _record_failure(self, wanted: WantedBlob) -> None:
+        wanted.has_failed = True
+        wanted.due_s = self._ports.clock.monotonic_s() + REPLACEMENT_RETRY_S
+        self._report_unrecoverable(wanted)
 
     def _report_unrecoverable(self, wanted: WantedBlob) -> None:
         now_s = self._ports.clock.monotonic_s()
@@ -782,8 +794,7 @@ class ReplicaRepairer:
                 if is_stored:
                     self._record_stored(census.blob_id, census.size_bytes)
                 else:
-                    self._missing[census.blob_id].has_failed = True
-                    self._report_unrecoverable(self._missing[census.blob_id])
+                    self._record_failure(self._missing[census.blob_id])
                     self._record_tried(census.blob_id)
             if self._is_outdated(unreachable):
                 self.queue.cancel_waiting()

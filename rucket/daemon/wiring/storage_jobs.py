@@ -133,6 +133,7 @@ def build_scrubber(
     devices = open_node_devices(
         directory, settings.storage, has_peers=settings.cluster.is_enabled, host=resources.host
     )
+    has_regions = bool(context.settings.other_regions)
     has_several_devices = len(devices.by_number) > 1
     ports = ScrubPorts(
         index=index,
@@ -164,7 +165,7 @@ def build_scrubber(
         else 0.0,
         index_repair=index_repair,
         scans_rows=scans_rows,
-        report_losses=context.singleton(SuspectQueue).record if settings.geo.is_enabled else None,
+        report_losses=context.singleton(SuspectQueue).record if has_regions else None,
     )
     scrub, views = settings.storage.scrub, DeviceWatch(directory.root, resources.disk)
     pace = ScrubPace(

@@ -66,8 +66,7 @@ class Holder(Keeping):
         self.world.cycle(self.scrubber())
 
     def repair(self):
-        for _ in range(200):  # A failing repair would be retried forever.
-            self.repairer.step()
+        assert not all(self.repairer.step() for _ in range(200)), "repair does not come to rest"
 
 
 def store_fragments(holder):
@@ -106,9 +105,10 @@ def test_replicas_that_are_all_damaged_in_different_blocks_repair_each_other(tmp
         holder.refer_to(blob_id)
         cluster.nodes[0].stop()
         damage(cluster.nodes[1], blob_id, 100)
-        damage(holder.node, blob_id, 200_000)
+        damage(holder.node, blob_id, 1_200_000)
 
         holder.scrub()
+        assert read(cluster.blobs[1], blob_id) == DATA
         holder.repair()
 
         assert read(holder.own, blob_id) == DATA
@@ -157,3 +157,7 @@ def test_a_fragment_that_cannot_be_rebuilt_is_kept_and_reported(tmp_path):
         assert holder.own.head_of(blob_id, 100) is not None
         with pytest.raises(CorruptionError):
             read(holder.own, blob_id)
+
+        damage(cluster.nodes[1], blob_id, 700_000)  # Undoes the damage.
+        holder.run()
+        assert read(holder.own, blob_id)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.service.s3.ingest import ingest
+from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, ingest
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,13 +35,13 @@ class _Data:
     """
 
     def __init__(self, data: bytes) -> None:
-        self._data = data
+        self._data = memoryview(data)
         self.size_bytes: int | None = len(data)
         self.md5: Digest = _NoDigest()
 
-    async def read(self) -> bytes:
-        """Returns all data on the first call, and empty bytes afterwards."""
-        data, self._data = self._data, b""
+    async def read(self) -> memoryview:
+        """Returns the next part of the data, which the caller copies. It is empty at the end."""
+        data, self._data = self._data[:BUFFER_SIZE_BYTES], self._data[BUFFER_SIZE_BYTES:]
         return data
 
     def hashers(self) -> Sequence[Hasher]:

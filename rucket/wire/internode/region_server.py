@@ -147,7 +147,9 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
 
 
 async def _apply_changes(request: AdmittedRequest) -> Record:
-    return await IncomingChanges(request.context).apply(decode_message(request.body, Batch))
+    batch = decode_message(request.body, Batch)
+    request.body.clear()  # Many requests wait for the disk at once, so each keeps only one copy.
+    return await IncomingChanges(request.context).apply(batch)
 
 
 async def _open_upload(request: AdmittedRequest) -> Record:
@@ -157,7 +159,9 @@ async def _open_upload(request: AdmittedRequest) -> Record:
 async def _store_piece(request: AdmittedRequest) -> bytes:
     name, upload_id, number = request.arguments
     location = name, bytes.fromhex(upload_id), int(number)
-    if not await store_piece(request.context, *location, decode_piece(request.body)):
+    data = decode_piece(request.body)
+    request.body.clear()
+    if not await store_piece(request.context, *location, data):
         raise _RefusedError(
             HTTPStatus.NOT_FOUND, "the upload does not exist in the receiving region"
         )

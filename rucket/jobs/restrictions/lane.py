@@ -224,8 +224,9 @@ class RestrictionLane:
         return _URGENT_REPORT_S if has_held else _REPORT_S
 
     def _is_supported(self, change: Change) -> bool:
-        is_entity = isinstance(change, EntityChange)
-        return not is_entity or KINDS[change.key.kind].since_version <= self._peer_version
+        if not isinstance(change, EntityChange):
+            return True
+        return KINDS[change.key.kind].since_version <= self._peer_version
 
     async def _refresh_handshake(self) -> None:
         """Learns the other region's cluster version, and keeps the connection open."""

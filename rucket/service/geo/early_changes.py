@@ -32,11 +32,11 @@ from rucket.model.region_messages import (
 from rucket.policy.access_control_list import (
     ALL_USERS,
     AUTHENTICATED_USERS,
-    FULL_CONTROL,
     AccessControlList,
     Grant,
     stored_acl,
 )
+from rucket.policy.actions import FULL_CONTROL
 from rucket.service.geo.grant_order import record_progress
 from rucket.state.causality import change_timestamps
 from rucket.state.entities import is_denial

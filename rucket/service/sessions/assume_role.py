@@ -29,8 +29,8 @@ from rucket.service.sessions.tokens import LIFETIME_S_MAX, SessionClaims
 if TYPE_CHECKING:
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
-    from rucket.service.sessions.issuing import IssuedSession
-    from rucket.service.sessions.session_requests import Role, SessionRequest
+    from rucket.service.sessions.issuing import IssuedSession, Role
+    from rucket.service.sessions.session_requests import SessionRequest
     from rucket.service.sessions.tokens import Link
 
 CHAIN_LENGTH_MAX: Final = 8

@@ -9,8 +9,9 @@ import rucket
 from rucket.model import configurations
 from rucket.model.errors import AccessDenied, InvalidToken
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide_action
-from rucket.service.sessions.assume_role import Caller, assume_role
+from rucket.service.sessions.assume_role import Caller, assume_role, get_session_token
 from rucket.service.sessions.credentials import resolve_credentials
+from rucket.service.sessions.revocation import revoke_session
 from rucket.service.sessions.session_requests import SessionRequest
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.entity_kinds import KINDS
@@ -196,6 +197,20 @@ async def test_trust_policies_and_sessions_follow_the_order(sites):
     await account.link.run_lane()
     with pytest.raises(InvalidToken):
         may_list_users(session)
+
+
+@each_release
+async def test_a_session_revocation_overtakes_objects(sites, version):
+    account = await Account().create(sites, version)
+    there, key_id = account.us.site.gateway, account.ada.key_id
+    requester = resolve_credentials(there, key_id, None, 0).requester
+    caller = Caller(Access(requester, "sts:GetSessionToken", None, EMPTY_CONTEXT), key_id, None)
+    session = await get_session_token(there, caller, SessionRequest())
+    session_id = session.claims.links[-1].access_key_id
+    await revoke_session(account.eu.site.gateway, session_id)
+    await account.link.run_lane()
+    with pytest.raises(InvalidToken, match="revoked"):
+        resolve_credentials(there, session_id, session.sealed.token, there.clock.wall_ms())
 
 
 def test_every_replicated_kind_is_classified():

@@ -71,20 +71,11 @@ def find_dependent_deletions(
         and (move := _move_of(snapshot, change, is_scan=is_scan)) is not None
     }
     chains = _Chains(snapshot, {_source_of(change, move): move for change, move in links.items()})
-    # The receiver merges such a rename before the deletions of its batch.
-    renamed = {
-        (Place(change.bucket_name, *name), change.key, change.version)
-        for change in changes
-        if isinstance(change, VersionChange) and change.is_rename
-        for name in change.former_names
-    }
     found: dict[Place, DependentDeletion] = {}
-    waiting = [(change, move, True) for change, move in links.items()]
-    for change, move, is_listed in waiting:
+    waiting = list(links.items())
+    for change, move in waiting:
         source = _source_of(change, move)
         if source in found or (replacement := chains.replacement_of(source, move)) is None:
-            continue
-        if is_listed and (source, replacement.key, replacement.version) in renamed:
             continue
         destination = replacement.bucket_name, replacement.key
         tombstone = find_tombstone(snapshot, *destination)
@@ -92,7 +83,7 @@ def find_dependent_deletions(
         found[source] = DependentDeletion(change, source, replacement, cleared)
         if cleared is not None and tombstone is not None and tombstone.move is not None:
             # The replacement overwrites an object that has been moved too.
-            waiting.append((cleared, tombstone.move, False))
+            waiting.append((cleared, tombstone.move))
     return list(found.values())
 
 

@@ -161,11 +161,11 @@ class GarbageCollector:
         watermark_hlc = await self._context.tasks.run_blocking(self._lowest_watermark_hlc)
         horizon_hlc = applied_hlc if watermark_hlc is None else min(applied_hlc, watermark_hlc)
         is_long = physical_ms_of(applied_hlc) - physical_ms_of(horizon_hlc) > _LONG_READ_MS
-        if is_long and await self._context.index.look_up(scan_table, Table.GARBAGE, b"", None, 1):
-            detail = "a long read or a lagging node may still need deleted data"
-            self._long_read = Hold(HoldReason.READS_OPEN, detail)
-        else:
-            self._long_read = None
+        waiting: list[Row] = []
+        if is_long:
+            waiting = await self._context.index.look_up(scan_table, Table.GARBAGE, b"", None, 1)
+        detail = "a long read or a lagging node may still need deleted data"
+        self._long_read = Hold(HoldReason.READS_OPEN, detail) if waiting else None
         if horizon_hlc <= self._horizon_hlc and self._failure is None:
             return False
         self._horizon_hlc, self._has_pass_failed = horizon_hlc, False

@@ -41,13 +41,14 @@ from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreach
 from rucket_platform.hosts.agent import layout
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.restart_lock import RestartLock
+from rucket_platform.provider import erasure
 from rucket_platform.provider.access_key import AccessKeyKind
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
 from rucket_platform.provider.engine.operation import current_stack_file
-from rucket_platform.provider.guards import erasure, ownership
+from rucket_platform.provider.guards import ownership
 from rucket_platform.provider.guards.change_check import (
     ChangeCheckKind,
     RemovalGuardKind,

@@ -23,7 +23,7 @@ from rucket_platform.invocation import (
 )
 from rucket_platform.provider.endpoint import LoadBalancers
 from rucket_platform.provider.engine.login import without_secrets
-from rucket_platform.provider.guards.erasure import permitted_state, read_consent
+from rucket_platform.provider.erasure import permitted_state, read_consent
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import MonitoringServices

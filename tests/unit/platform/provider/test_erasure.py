@@ -6,7 +6,7 @@ import pytest
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.engine.operation import find_stack_file
-from rucket_platform.provider.guards.erasure import erased_data, permitted_state, read_consent
+from rucket_platform.provider.erasure import erased_data, permitted_state, read_consent
 
 NODE = {"region": "eu", "node": "eu-1", "data_dir": "/srv/data", "data": "delete"}
 STATES = {

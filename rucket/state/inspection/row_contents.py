@@ -35,7 +35,6 @@ from rucket.state.authorization_epoch import (
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.entities import ENTITY, key_of_entity_row
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
-from rucket.state.grants.held_grants import HELD_GRANT
 from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
 from rucket.state.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
@@ -143,9 +142,8 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
     if key == MASTER_KEY_USAGE:
         return DecodedRow({"name": name}, KEY_USAGE.decode(value))
     if key.startswith(HELD_GRANT_PREFIX):
-        # The earlier rows are left out, because they may contain sealed secrets.
-        grant = HELD_GRANT.decode(value)
-        return DecodedRow({"name": name}, {"bucket": grant.bucket, "awaited": grant.awaited})
+        # The contents are left out, because they may include sealed secrets.
+        return DecodedRow({"name": name}, {"size_bytes": len(value)})
     if key == rows.PLACEMENT:
         return DecodedRow({"name": name}, rows.AGREED_PLACEMENT.decode(value))
     return DecodedRow({"name": name}, value)

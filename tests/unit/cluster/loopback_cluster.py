@@ -281,3 +281,10 @@ def read(blobs: Blobs, blob_id: BlobId) -> bytes:
         )
     finally:
         reader.close()
+
+
+def damage(server, blob_id, offset):
+    path = next(server.directory.rglob(blob_id.hex()))
+    content = bytearray(path.read_bytes())
+    content[offset] ^= 1
+    path.write_bytes(content)

@@ -21,7 +21,7 @@ from rucket.runtime.system import SystemRandom
 from rucket.store.blobs import passes
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from tests.unit.cluster.keeping import Keeping
-from tests.unit.cluster.loopback_cluster import read, running_cluster
+from tests.unit.cluster.loopback_cluster import damage, read, running_cluster
 
 LARGE_BYTES = 5 * 1024 * 1024 + 17
 
@@ -61,13 +61,6 @@ def lose_fragments(node, count, size_bytes=4000):
 
 def stored(node):
     return {blob_id: read(node.own, blob_id) for blob_id, _ in node.own.list_ids(None, 1000)}
-
-
-def damage(server, blob_id, offset):
-    path = next(server.directory.rglob(blob_id.hex()))
-    content = bytearray(path.read_bytes())
-    content[offset] ^= 1
-    path.write_bytes(content)
 
 
 def step_until_repaired(node, count):

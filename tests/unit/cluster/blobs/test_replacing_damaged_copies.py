@@ -16,9 +16,8 @@ from rucket.model.errors import CorruptionError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
-from tests.unit.cluster.blobs.test_rebuilding import damage
 from tests.unit.cluster.keeping import Keeping
-from tests.unit.cluster.loopback_cluster import read, running_cluster, write
+from tests.unit.cluster.loopback_cluster import damage, read, running_cluster, write
 from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
 
 SIZE_BYTES = 3 * 1024 * 1024

@@ -36,11 +36,11 @@ from rucket.service.geo.comparison.passes import (
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.notes import record_peer_status
-from rucket.service.geo.rejoining import may_have_unrecorded_changes
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.service.geo.unrecorded_changes import record_deleted_keys
 from rucket.service.suspect_blobs import supports_refetch
 from rucket.state.cluster_version import cluster_version
+from rucket.state.restore_notes import may_have_unrecorded_changes
 from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note

@@ -14,15 +14,13 @@ from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Rejected
+from rucket.state.restore_notes import is_restored_region
 from rucket.state.rows import (
     JOINED_REGION_NAME,
-    REJOIN_DEADLINE,
-    REJOIN_STREAM,
     find_bucket,
     find_statistics,
     put_statistics,
 )
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
@@ -74,7 +72,7 @@ def importing_region(snapshot: Snapshot) -> str:
     """
     if joined := snapshot.get(Table.META, JOINED_REGION_NAME):
         return joined.decode()
-    is_restored = stream_note(snapshot, REJOIN_STREAM, REJOIN_DEADLINE) is not None
+    is_restored = is_restored_region(snapshot)
     return "restored" if is_restored and cluster_version(snapshot) >= ADMISSION_VERSION else ""
 
 

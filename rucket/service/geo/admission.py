@@ -19,19 +19,11 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.imported_ids import written_hlc
-from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import Result, SentVersion
-from rucket.service.geo.comparison.notes import latest_trigger, recorded_horizon
+from rucket.service.geo.comparison.horizon import HorizonCheck, last_deleted_hlc
+from rucket.service.geo.comparison.notes import latest_trigger
 from rucket.service.geo.comparison.resolutions import gap_of, resolution_for
-from rucket.state.causality import is_newer
-from rucket.state.expirations import EXPIRED
-from rucket.state.lock_history import last_locked_hlc
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import RegisterKind, find_register
-from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState
@@ -87,67 +79,20 @@ def admit_changes(
     snapshot: Snapshot, settings: ServiceSettings, batch: Batch, now_ms: int
 ) -> Admitted:
     """Removes from a batch everything that could undo a deletion from before the horizon."""
-    admission = Admission(snapshot, settings, batch.region)
+    horizon = HorizonCheck(snapshot, settings, batch.region)
     withheld = frozenset(
         index
         for index, change in enumerate(batch.changes)
         if isinstance(change, SentVersion)
-        and admission.may_have_deleted(batch.buckets[change.bucket], change)
+        and horizon.may_have_deleted(batch.buckets[change.bucket], change)
         and not _is_kept(snapshot, batch.buckets[change.bucket].name, change, now_ms)
     )
     buckets = tuple(
-        _before_revival(snapshot, each) if admission.is_revival(each) else each
+        _before_revival(snapshot, each) if horizon.is_revival(each) else each
         for each in batch.buckets
     )
     changes = tuple(each for index, each in enumerate(batch.changes) if index not in withheld)
     return Admitted(msgspec.structs.replace(batch, buckets=buckets, changes=changes), withheld)
-
-
-class Admission:
-    """Checks the rows from one sender against this region's purge horizon."""
-
-    def __init__(self, snapshot: Snapshot, settings: ServiceSettings, sender: str) -> None:
-        self._snapshot = snapshot
-        self._sender = sender
-        self._horizon = recorded_horizon(snapshot, settings)
-
-    def is_old(self, sent: SentVersion) -> bool:
-        """Returns whether a purged tombstone may have covered a version."""
-        metadata = sent.metadata
-        # The marker of an expiration is backdated.
-        marked_hlc = 0 if metadata.history is None else metadata.history.changed.get(EXPIRED, 0)
-        if max(written_hlc(metadata), marked_hlc) > self._horizon.hlc:
-            return False
-        # The home region proves nothing, because a server without peers has a region name too.
-        return self._sender in self._horizon.regions or sent.origin in self._horizon.regions
-
-    def may_have_deleted(self, state: BucketState, sent: SentVersion) -> bool:
-        """Returns whether a version is old, and no row here proves that it is live or deleted."""
-        if not self.is_old(sent):
-            return False
-        snapshot, new = self._snapshot, sent.metadata
-        name = NULL_VERSION if new.is_null_version else name_of(new)
-        bucket = find_bucket(snapshot, state.name)
-        if bucket is not None:
-            if state.bucket is None or bucket.owner_id != state.bucket.owner_id:
-                return True
-            # Deleting a null version would also have removed an older null version.
-            found = find_version(snapshot, bucket.bucket_id, sent.key, name)
-            if found is not None:
-                # No purged deletion can have seen a later lock, which wins against an overwrite.
-                return is_newer(found[0], new) and last_locked_hlc(new) <= self._horizon.hlc
-        tombstone = find_tombstone(snapshot, state.name, sent.key, name)
-        return tombstone is None or tombstone.hlc < new.hlc
-
-    def is_revival(self, state: BucketState) -> bool:
-        """Returns whether the sender may have restored a deleted bucket for deleted versions."""
-        theirs = state.bucket
-        if theirs is None or theirs.created_hlc > self._horizon.hlc:
-            return False
-        ours = find_bucket(self._snapshot, state.name)
-        if ours is not None and ours.owner_id == theirs.owner_id:
-            return False
-        return theirs.created_hlc <= _deleted_hlc(self._snapshot, state) < state.hlc
 
 
 def _is_kept(snapshot: Snapshot, bucket_name: str, sent: SentVersion, now_ms: int) -> bool:
@@ -163,19 +108,12 @@ def _is_kept(snapshot: Snapshot, bucket_name: str, sent: SentVersion, now_ms: in
     return resolution_for(gap_of(bucket_name, sent), [decision]) is not None
 
 
-def _deleted_hlc(snapshot: Snapshot, state: BucketState) -> int:
-    """Returns when this region last knew a remote bucket to be deleted, or 0."""
-    assert state.bucket is not None, "the bucket exists in the sending region"
-    removal = find_register(snapshot, RegisterKind.REMOVAL, state.name, state.bucket.owner_id)
-    return 0 if removal is None else removal.hlc
-
-
 def _before_revival(snapshot: Snapshot, state: BucketState) -> BucketState:
     """Dates a restored bucket back to its deletion, so that only a live version restores it here.
 
     The settings that the sender carried over keep the bucket's timestamp, which identifies them
     (`rucket.state.last_access_settings`).
     """
-    hlc = _deleted_hlc(snapshot, state)
+    hlc = last_deleted_hlc(snapshot, state)
     changed = {name: hlc if each == state.hlc else each for name, each in state.changed.items()}
     return msgspec.structs.replace(state, hlc=hlc, changed=changed)

@@ -13,11 +13,11 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.rejoining import is_recorded_restore
 from rucket.service.geo.unrecorded_changes import record_bucket_settings, record_deleted_keys
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.registers import RegisterKind, find_register
+from rucket.state.restore_notes import is_recorded_restore
 from rucket.state.rows import BUCKET, USER
 from rucket.state.rules.bucket_merging import joined_region_name
 

@@ -27,9 +27,13 @@ from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peer
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteObject, NoteStream, StreamNote
+from rucket.state.restore_notes import (
+    REGION_KEY,
+    is_restored_region,
+    restore_note,
+)
 from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.model.records import Record
@@ -39,7 +43,6 @@ if TYPE_CHECKING:
 JOINED_AS: Final = "restoring"
 """The region name of a store while a backup is being restored into it."""
 
-_REGION_KEY: Final = b"region"
 _STANDALONE_KEY: Final = b"standalone"
 _REJOIN_MS: Final = 24 * 60 * 60 * 1000
 """How long a restored store is expected to rejoin, if it may never have had peers."""
@@ -51,29 +54,14 @@ def stored_region_name(snapshot: Snapshot) -> str:
     return "" if name == JOINED_AS else name
 
 
-def is_restored_region(snapshot: Snapshot) -> bool:
-    """Returns whether this store was restored from a backup with signs of replication."""
-    return _note(snapshot, REJOIN_DEADLINE) is not None
-
-
 def records_changes(snapshot: Snapshot) -> bool:
     """Returns whether this store keeps timestamps and tombstones even without `[geo]`."""
     return bool(stored_region_name(snapshot)) or is_restored_region(snapshot)
 
 
-def is_recorded_restore(snapshot: Snapshot) -> bool:
-    """Returns whether this store is a restored region whose changes have all been recorded."""
-    return _note(snapshot, _REGION_KEY) is not None
-
-
-def may_have_unrecorded_changes(snapshot: Snapshot) -> bool:
-    """Returns whether an earlier release may have restored this region and then changed it."""
-    return is_restored_region(snapshot) and not is_recorded_restore(snapshot)
-
-
 def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
     """Returns whether a region's backup was restored recently, and the region has not rejoined."""
-    deadline = _note(snapshot, REJOIN_DEADLINE)
+    deadline = restore_note(snapshot, REJOIN_DEADLINE)
     is_recent = deadline is not None and now_ms < int.from_bytes(deadline)
     return is_recent and not joined_region_name(snapshot)
 
@@ -85,7 +73,11 @@ def former_name(snapshot: Snapshot, region: str) -> str | None:
     """
     if (joined := stored_region_name(snapshot)) not in ("", region):
         return joined
-    return (_note(snapshot, _REGION_KEY) or b"").decode() if is_restored_region(snapshot) else None
+    return (
+        (restore_note(snapshot, REGION_KEY) or b"").decode()
+        if is_restored_region(snapshot)
+        else None
+    )
 
 
 async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
@@ -97,7 +89,7 @@ async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
             StreamNote(REJOIN_DEADLINE, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8))
         )
     if version >= ADMISSION_VERSION:
-        key = _STANDALONE_KEY if name is None else _REGION_KEY
+        key = _STANDALONE_KEY if name is None else REGION_KEY
         notes.append(StreamNote(key, (name or "").encode()))
     if notes:
         command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, tuple(notes))
@@ -113,7 +105,7 @@ def refuse_until_rejoined(context: ServiceContext, subject: str) -> None:
     if context.settings.other_regions or context.settings.region_rank is not None:
         return
     with context.index.snapshot() as snapshot:
-        extra_ms = DEFAULT_REJOIN_MS - _REJOIN_MS if _note(snapshot, _REGION_KEY) else 0
+        extra_ms = DEFAULT_REJOIN_MS - _REJOIN_MS if restore_note(snapshot, REGION_KEY) else 0
         is_restored = may_rejoin(snapshot, context.clock.wall_ms() - extra_ms)
     if is_restored or unconfigured_peers(context, DEFAULT_REJOIN_MS):
         raise InvalidRequest(
@@ -170,13 +162,9 @@ def _backed_up_region(backup: Snapshot) -> str | None:
     Backups from earlier releases do not include the name. The result is then empty if the backup
     has rows that only replication or an earlier restore can have written.
     """
-    if name := stored_region_name(backup) or (_note(backup, _REGION_KEY) or b"").decode():
+    if name := stored_region_name(backup) or (restore_note(backup, REGION_KEY) or b"").decode():
         return name
-    if _note(backup, _STANDALONE_KEY) is not None:
+    if restore_note(backup, _STANDALONE_KEY) is not None:
         return None
     tables = Table.REGISTERS, Table.TOMBSTONES
     return "" if any(backup.scan(table, b"", None, 1) for table in tables) else None
-
-
-def _note(snapshot: Snapshot, key: bytes) -> bytes | None:
-    return stream_note(snapshot, REJOIN_STREAM, key)

@@ -43,7 +43,6 @@ from rucket.service.geo.comparison.resolutions import (
     resolution_for,
 )
 from rucket.service.geo.moves import MoveOrder
-from rucket.service.geo.rejoining import may_have_unrecorded_changes
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.service.geo.unrecorded_changes import record_attributes
@@ -58,6 +57,7 @@ from rucket.state.changes import (
     find_changed_versions,
 )
 from rucket.state.entity_kinds import KINDS
+from rucket.state.restore_notes import may_have_unrecorded_changes
 from rucket.state.rules.stream_rules import stream_position
 from rucket.state.tombstones import defeats_deletion
 

@@ -14,7 +14,7 @@ from rucket.model.region_messages import (
     SentUser,
     SentVersion,
 )
-from rucket.service.geo.admission import Admission
+from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.comparison.notes import baseline_hlc, purge_horizon
 from rucket.service.geo.comparison.ranges import immutable_fields
 from rucket.service.identity.key_wrapping import import_entity
@@ -57,17 +57,17 @@ def assess_offer(
 ) -> tuple[Verdict, ...]:
     """Returns the verdict on each offered change."""
     horizon_hlc, buckets = purge_horizon(snapshot, now_ms), offer.batch.buckets
-    admission = Admission(snapshot, settings, offer.batch.region)
+    horizon = HorizonCheck(snapshot, settings, offer.batch.region)
     # Replication ignores the baseline, which is only an estimate, but a repair does not.
     estimate_hlc = baseline_hlc(snapshot, now_ms)
 
     def assess(change: SentChange) -> Verdict:
         match change:
             case SentVersion():
-                is_old = written_hlc(change.metadata) <= estimate_hlc or admission.is_old(change)
+                is_old = written_hlc(change.metadata) <= estimate_hlc or horizon.is_old(change)
                 absent = Verdict.UNDECIDED if is_old else Verdict.MISSING
                 return _assess_version(snapshot, buckets[change.bucket], change, absent)
-            case SentBucket() if admission.is_revival(buckets[change.bucket]):
+            case SentBucket() if horizon.is_revival(buckets[change.bucket]):
                 return Verdict.UNDECIDED
             case SentBucket():
                 return _assess_bucket(snapshot, buckets[change.bucket], offer.horizon_hlc)

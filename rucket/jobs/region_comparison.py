@@ -19,6 +19,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from rucket.jobs.regions.comparison_pass import (
+    ComparisonPass,
+    ComparisonUnsupportedError,
+    ReplicationBehindError,
+)
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.comparison_messages import PassReport, PeerStatus, StatusQuery
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
@@ -28,11 +33,6 @@ from rucket.model.holds import Hold, HoldReason
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
-from rucket.service.geo.comparison.passes import (
-    ComparisonPass,
-    ComparisonUnsupportedError,
-    ReplicationBehindError,
-)
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.notes import record_peer_status
@@ -46,9 +46,9 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
+    from rucket.jobs.regions.comparison_pass import ComparisonPorts
     from rucket.model.comparison_messages import Trigger
     from rucket.observe.comparison_metrics import ComparisonMetrics
-    from rucket.service.geo.comparison.passes import ComparisonPorts
     from rucket.state.commands import StreamNote
 
 _POLL_INTERVAL_S: Final = 1.0

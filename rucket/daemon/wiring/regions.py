@@ -14,6 +14,7 @@ from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.region_comparison import RegionComparison
 from rucket.jobs.region_replication import RegionStream, StreamPorts
 from rucket.jobs.region_window import REQUEST_COUNT_MAX
+from rucket.jobs.regions.comparison_pass import ComparisonPorts
 from rucket.jobs.restrictions.lane import RestrictionLane
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
@@ -25,7 +26,6 @@ from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.geo.comparison.passes import ComparisonPorts
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
 from rucket.wire.internode.region_server import RegionsApp

@@ -1,0 +1,1 @@
+"""The jobs that replicate to other regions, compare regions and fetch lost data from them."""

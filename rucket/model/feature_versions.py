@@ -57,6 +57,7 @@ CHECKED_REMOVALS_VERSION: Final = 7  # A removal carries the lock state that it 
 FINAL_DELETIONS_VERSION: Final = 7  # A deleted IAM user keeps the time of its deletion.
 HOLDS_VERSION: Final = 7  # A region reports the whole history of a key on request.
 MOVES_VERSION: Final = 7  # A version that was moved between buckets names its source.
+RECREATION_VERSION: Final = 7  # A recreated bucket inherits no settings from the deleted bucket.
 REFETCH_VERSION: Final = 7  # Lost object data is fetched from another region.
 RESTRICTIONS_VERSION: Final = 7  # Restrictions overtake object data between regions.
 TRANSFERS_VERSION: Final = 7  # A region receives medium objects whole, and pieces of any size.

@@ -12,14 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rucket.model.configurations import (
-    ACL,
-    POLICY,
-    PUBLIC_ACCESS_BLOCK,
-    PublicAccessBlock,
-    encode_configuration,
-    find_configuration,
-)
+from rucket.model.configurations import encode_configuration
 from rucket.model.region_messages import (
     BatchResponse,
     Result,
@@ -39,7 +32,6 @@ from rucket.policy.access_control_list import (
 from rucket.policy.actions import FULL_CONTROL
 from rucket.service.geo.grant_order import record_progress
 from rucket.state.causality import change_timestamps
-from rucket.state.entities import is_denial
 from rucket.state.grants.effects import (
     ATTRIBUTE_EFFECTS,
     DOCUMENT_EFFECTS,
@@ -50,6 +42,7 @@ from rucket.state.grants.effects import (
 from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting
 from rucket.state.object_lock import COMPLIANCE
 from rucket.state.object_versions import find_version, name_of
+from rucket.state.recreated_buckets import is_revocation
 from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_bucket
 
@@ -232,14 +225,9 @@ def _revoking_settings(
 
 
 def _is_revocation(bucket: BucketInfo, name: str) -> bool:
+    if is_revocation(bucket, name):
+        return True
     document = bucket.configurations.get(name)
-    if name == POLICY:
-        return is_denial(document)
-    if name == ACL:
-        return _is_private(document, bucket.owner_id)
-    if name == PUBLIC_ACCESS_BLOCK:
-        block = find_configuration(bucket, name, PublicAccessBlock)
-        return block is not None and block.ignore_public_acls and block.restrict_public_buckets
     effect = DOCUMENT_EFFECTS.get(name)
     return effect is Effect.NONE or (effect is Effect.EXPIRY and document is None)
 

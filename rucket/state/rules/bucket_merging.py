@@ -10,7 +10,8 @@ network partition. All regions then converge by these rules:
   objects.
 - A deleted bucket stays deleted, unless it had objects that the deleting region had not seen. The
   bucket is then restored in all regions. If it was recreated in the meantime, those objects appear
-  in the new bucket. The new bucket's settings apply, except that Object Lock is retained.
+  in the new bucket. The new bucket's settings apply, except that Object Lock and later revocations
+  are retained (`rucket.state.recreated_buckets`).
 - A restored bucket gets the most recent access settings from any region
   (`rucket.state.last_access_settings`).
 """
@@ -39,6 +40,13 @@ from rucket.state.last_access_settings import (
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.quota_counters import sync_quota_counters
+from rucket.state.recreated_buckets import (
+    is_recreated,
+    merged_creations,
+    older_creations,
+    record_creations,
+    without_outdated,
+)
 from rucket.state.registers import (
     RegisterKind,
     delete_bucket_registers,
@@ -122,7 +130,7 @@ def removed_hlc_of(state: BucketState, bucket: BucketInfo) -> int:
 def is_merge_needed(snapshot: Snapshot, state: BucketState, *, is_needed: bool) -> bool:
     """Returns whether merging `state` would change anything. If not, callers can skip it."""
     local = bucket_state(snapshot, state.name)
-    if _changes_bucket(local, state, is_needed=is_needed):
+    if _changes_bucket(snapshot, local, state, is_needed=is_needed):
         return True
     if local is None or not local.removed or not supports_entities(snapshot):
         return False
@@ -132,7 +140,9 @@ def is_merge_needed(snapshot: Snapshot, state: BucketState, *, is_needed: bool) 
     return is_stale or bool(newer_settings(snapshot, (local, state)))
 
 
-def _changes_bucket(local: BucketState | None, state: BucketState, *, is_needed: bool) -> bool:
+def _changes_bucket(
+    snapshot: Snapshot, local: BucketState | None, state: BucketState, *, is_needed: bool
+) -> bool:
     if local is None or _latest_timestamps(local.removed, state.removed) != local.removed:
         return True
     if state.bucket is None:
@@ -141,7 +151,16 @@ def _changes_bucket(local: BucketState | None, state: BucketState, *, is_needed:
         return False
     if local.bucket is None or local.bucket.owner_id != state.bucket.owner_id:
         return True
-    return _merged(local, state)[0] != local
+    return _merged(local, _applicable_part(snapshot, local, state))[0] != local
+
+
+def _applicable_part(snapshot: Snapshot, local: BucketState, remote: BucketState) -> BucketState:
+    """Returns a remote state without the settings of a bucket that has been replaced here."""
+    assert local.bucket is not None
+    removed_hlc = removed_hlc_of(local, local.bucket)
+    if remote.hlc > removed_hlc or not is_recreated(snapshot, local, removed_hlc):
+        return remote
+    return without_outdated(remote, {}, removed_hlc, has_objects=True)
 
 
 def _latest_timestamps(ours: dict[str, int], theirs: dict[str, int]) -> dict[str, int]:
@@ -175,7 +194,7 @@ def merge_bucket(
     local = bucket_state(transaction, state.name)
     for entity in newer_settings(transaction, (state,) if local is None else (local, state)):
         LAST_ACCESS_SETTING.merge(transaction, entity)
-    if _changes_bucket(local, state, is_needed=command.is_needed):
+    if _changes_bucket(transaction, local, state, is_needed=command.is_needed):
         _merge_state(command, hlc, transaction, removal)
     merged = bucket_state(transaction, state.name)
     if merged is not None and merged.bucket is not None:
@@ -218,8 +237,10 @@ def _merge_state(
         return Committed(hlc)
     if ours.owner_id != theirs.owner_id:
         return _resolve_name_conflict(ours, state, hlc, transaction)
-    merged, bucket = _merged(local, state)
+    creations = merged_creations(transaction, local, state)
+    merged, bucket = _merged(local, _applicable_part(transaction, local, state))
     _write(merged, bucket, transaction)
+    record_creations(transaction, state.name, creations)
     statistics = find_statistics(transaction, bucket.bucket_id) or BucketStatistics()
     if statistics.versioning != bucket.versioning:
         changed = msgspec.structs.replace(statistics, versioning=bucket.versioning)
@@ -241,12 +262,14 @@ def _apply_remote_deletions(
             register_args = RegisterKind.REMOVAL, state.name, Register(removed_hlc), owner_id
             put_register(transaction, *register_args)
     local = bucket_state(transaction, state.name)
-    if local is None or local.bucket is None or local.hlc > removed_hlc_of(local, local.bucket):
+    if local is None or local.bucket is None:
         return local
+    removed_hlc = removed_hlc_of(local, local.bucket)
     statistics = find_statistics(transaction, local.bucket.bucket_id) or BucketStatistics()
     counts = statistics.object_count, statistics.noncurrent_count, statistics.delete_marker_count
-    if not any(counts):
-        removed_hlc = removed_hlc_of(local, local.bucket)
+    if local.hlc > removed_hlc:
+        _drop_outdated(local, removed_hlc, transaction, has_objects=any(counts))
+    elif not any(counts):
         remove_empty_bucket(local.bucket, transaction, removal)
         delete_bucket_registers(transaction, state.name)
         register = Register(removed_hlc, is_removed=True)
@@ -254,8 +277,24 @@ def _apply_remote_deletions(
     elif state.bucket is None or state.bucket.owner_id != local.bucket.owner_id:
         _write(_restored_state(local, hlc, transaction), local.bucket, transaction)
     else:  # The settings of the recreated bucket apply.
+        if is_recreated(transaction, state, removed_hlc):
+            _drop_outdated(local, removed_hlc, transaction, has_objects=True)
         put_register(transaction, RegisterKind.BUCKET, state.name, Register(hlc))
     return bucket_state(transaction, state.name)
+
+
+def _drop_outdated(
+    local: BucketState, removed_hlc: int, transaction: Transaction, *, has_objects: bool
+) -> None:
+    """Removes the local documents that belong to a deleted creation of the bucket."""
+    creations = older_creations(transaction, local)
+    kept = without_outdated(local, creations, removed_hlc, has_objects=has_objects)
+    if kept != local:
+        assert kept.bucket is not None
+        delete_bucket_registers(transaction, local.name)
+        _write(kept, kept.bucket, transaction)
+        remaining = {name: hlc for name, hlc in creations.items() if name in kept.changed}
+        record_creations(transaction, local.name, remaining)
 
 
 def _restored_state(state: BucketState, hlc: int, snapshot: Snapshot) -> BucketState:

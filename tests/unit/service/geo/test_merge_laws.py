@@ -85,7 +85,7 @@ async def change_setting(site, chance):
     elif chance.random() < 0.1:
         await bucket.enable_lock()
     else:
-        document = chance.choice([None, b"{}", b"[]"])
+        document = chance.choice([None, b"{}", b'{"Statement": [{"Effect": "Allow"}]}'])
         await bucket.configure(chance.choice(["cors", POLICY]), document)
 
 
@@ -208,7 +208,7 @@ async def test_bucket_settings(sites, seed):
     await assert_regions_converge(regions, states)
 
 
-@seeds(7, 116, 197, 201)
+@seeds(7, 116, 197, 201, 351)
 async def test_deleted_and_recreated_buckets(sites, seed):
     chance = random.Random(seed)
     regions, states = await run_history(sites, chance, change_bucket, 20)

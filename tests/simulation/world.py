@@ -79,6 +79,7 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.jobs.runner import Job, StepResult
     from rucket.ports.blobs import Blobs
+    from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits
     from rucket.store.store import LogRetention
     from rucket.store.sync_strategy import SyncStrategy
@@ -407,7 +408,7 @@ class World:
             self.machine.device.attach(process),
             LOG_DIRECTORY,
             tasks,
-            self.machine.clock,
+            self._timestamp_clock(),
             SimulatedRandom(self.scheduler, process.name),
             segment_size_bytes=self.settings.log_segment_size_bytes,
         )
@@ -433,6 +434,10 @@ class World:
         tasks.spawn_essential(watch_reserve(reserve, tasks), "reserve")
         await CommitServer(store, self.network.attach(process)).listen(NODE_ENDPOINT)
         self._node_is_ready()
+
+    def _timestamp_clock(self) -> Clock:
+        """The clock from which the log takes its timestamps."""
+        return self.machine.clock
 
     def _log_users(self, process: Process, wal: Wal) -> list[LogRetention]:
         """Checkpoints retain nothing here, so that consumers meet a truncated log more often."""

@@ -40,8 +40,13 @@ def _known_peers(deployment, region):
         for peer in deployment.peers_of(region)
         if peer.name in region.others
         and peer.contents.snapshot
-        and stream_position(peer.contents.snapshot, RECEIVED_PREFIX + region.name)
+        and _position(peer.contents.snapshot, region)
+        not in (None, _position(peer.contents.inherited_snapshot, region))
     ]
+
+
+def _position(snapshot, sender):
+    return snapshot and stream_position(snapshot, RECEIVED_PREFIX + sender.name)
 
 
 def _has_received(contents, version):
@@ -58,7 +63,8 @@ def _unreplicated(deployment, peers, versions, deletions=()):
             if not (version in deployment.model.deleted or _has_received(peer.contents, version)):
                 yield f"{peer.name} lacks {version}"
         for version in sorted(peer.contents.versions.intersection(deletions)):
-            yield f"{peer.name} still has {version}"
+            if not deployment.model.may_return(version):
+                yield f"{peer.name} still has {version}"
 
 
 async def read(deployment, region, version):
@@ -120,6 +126,8 @@ async def has_no_lag(deployment, region):
     peers = _known_peers(deployment, region)
     written = {it for it in contents.versions if model.origins[it] is contents}
     deleted = {it for it in contents.removed if model.deleted[it] is contents and not it.is_null}
+    # Only the operator can remove a version that returned after its tombstone had been purged.
+    deleted.difference_update(*(peer.contents.inherited for peer in peers))
     current = {
         each["name"]
         for each in (await region.admin("/_geo/status")).get("regions", ())
@@ -131,22 +139,44 @@ async def has_no_lag(deployment, region):
 
 
 async def is_verified(deployment, region):
-    """Runs `geo verify`, which covers the changes of all regions, in both directions."""
-    peers = deployment.peers_of(region)
-    before = {it: (it.contents.versions, set(it.contents.removed)) for it in (region, *peers)}
-    token = json.loads((await region.require("POST", "/_geo/verify", b"{}")).body)["token"]
+    """Returns whether `compare` reports `equal`."""
+    return (await compare(deployment, region))["result"] == "equal"
+
+
+async def comparison_result(deployment, region, token):
+    """Waits for the result of a comparison."""
 
     async def poll():
-        result = (await region.admin(f"/_geo/verify?token={token}")).get("result")
-        return result != "running" and result
+        view = await region.admin(f"/_geo/verify?token={token}")
+        return view.get("result") != "running" and view
 
-    if await deployment.until(poll, f"geo verify in {region.name}") != "equal":
-        return False
+    return await deployment.until(poll, f"geo verify in {region.name}")
+
+
+async def compare(deployment, region, *, reads_data=False):
+    """Runs `geo verify`, which covers the changes and the known losses of all regions.
+
+    With ``--data``, the result also covers the losses that Rucket has not noticed yet.
+    """
+    peers = deployment.peers_of(region)
+    before = {it: (it.contents.versions, set(it.contents.removed)) for it in (region, *peers)}
+    losses = {it: set(it.lost_blobs if reads_data else it.known_losses) for it in (region, *peers)}
+    request = json.dumps({"data": reads_data}).encode()
+    token = json.loads((await region.require("POST", "/_geo/verify", request)).body)["token"]
+    view = await comparison_result(deployment, region, token)
+    if view["result"] != "equal":
+        return view
     objections = list(_unreplicated(deployment, peers, *before[region]))
     for peer in (each for each in peers if not each.is_destroyed):
         objections += _unreplicated(deployment, [region], *before[peer])
+    objections += (
+        f"{each.name} cannot read {version}"
+        for each, lost in losses.items()
+        if not each.is_destroyed
+        for version in sorted(each.unreadable_versions(lost) & before[each][0])
+    )
     judge(deployment, region, "regions equal", objections)
-    return True
+    return view
 
 
 # --- keys, devices and nodes

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass, field
 from functools import lru_cache
 
@@ -12,12 +11,14 @@ from rucket.ports.index import Table
 from rucket.state.rows import (
     BUCKET,
     CONFLICT,
+    CONTENT,
     OBJECT,
     applied_position,
     bucket_prefix,
     decode_ordered,
 )
 from rucket.state.tombstones import decode_history_key
+from tests.simulation.product.lock_model import LEGAL_HOLD, Lock
 from tests.simulator.index import SimulatedSnapshot
 from tests.simulator.process import WALL_CLOCK_START_MS
 
@@ -68,7 +69,15 @@ def _decode_version(bucket, table, row_key, value):
         key = row_key[_PREFIX_LENGTH:].decode()
     else:
         key, _ = decode_ordered(row_key, _PREFIX_LENGTH)
-    return _version(bucket, key, OBJECT.decode(value))
+    metadata = OBJECT.decode(value)
+    return _version(bucket, key, metadata), _locks(metadata)
+
+
+def _locks(metadata):
+    locks = [Lock(LEGAL_HOLD)] if metadata.legal_hold else []
+    if retention := metadata.retention:
+        locks.append(Lock(retention.mode, (retention.retain_until_ms - WALL_CLOCK_START_MS) / 1000))
+    return locks
 
 
 class Contents:
@@ -77,7 +86,10 @@ class Contents:
     Attributes:
         versions: the versions that clients can list.
         hidden: the versions that exist only as conflicts.
-        added, removed: the log position at which each version entered and left `versions`.
+        locks: the retention and the legal hold of each version in `versions`.
+        added, removed: the versions that have ever entered and left `versions`.
+        inherited: the versions with which the region has returned from a snapshot or a backup.
+        past_blobs: the IDs of all blobs that the region has ever referenced.
         has_transitioned: whether the last change moved a version to another storage class.
         is_lost: whether the region has been destroyed, along with any unreplicated changes.
     """
@@ -85,14 +97,18 @@ class Contents:
     def __init__(self, name, observer, on_change):
         self.name = name
         self.buckets, self.versions, self.hidden = set(), set(), set()
-        self.added, self.removed = {}, {}
+        self.locks = {}
+        self.added, self.removed, self.inherited = set(), set(), set()
+        self.past_blobs = set()
         self.removed_buckets = set()
         self.position = 0
         self.is_lost = self.has_transitioned = False
-        self.snapshot = None
+        self.snapshot = self.inherited_snapshot = None
         self._observer = observer
         self._on_change = on_change
-        self._rows = None
+        self._rows = self._tables = None
+        self._history = []
+        self._bucket_names = {}
 
     def watch(self, index_file):
         """Starts to observe the index of one of the region's nodes."""
@@ -106,10 +122,38 @@ class Contents:
 
     def versions_at(self, position):
         """Returns the versions that the region held at a log position."""
+        return next((it for since, it in reversed(self._history) if since <= position), set())
+
+    def inherit(self, index_file):
+        """Records the old state with which the region returns."""
+        self._update(index_file.tables)
+        self.inherited = set(self.versions)
+        tables = {table: rows.copy() for table, rows in index_file.tables.items()}
+        self.inherited_snapshot = SimulatedSnapshot(tables, self._observer)
+
+    def detach(self):
+        """Stops reporting changes, because the region is no longer part of the deployment."""
+        self.is_lost = True
+        self._on_change = lambda *_: None
+
+    def tombstones(self):
+        """Returns the rows that record deletions."""
+        return set(self._tables[Table.TOMBSTONES].by_key.items())
+
+    def referenced_blobs(self):
+        """Returns the IDs of the blobs that any row references."""
+        return set(self._tables[Table.BLOB_REFERENCES].by_key)
+
+    def forget_garbage(self):
+        """Records a fault that may leave deleted blobs to the orphan scan, which waits an hour."""
+        if self.snapshot:
+            self.past_blobs &= self.referenced_blobs()
+
+    def blob_ids(self):
+        """Returns the IDs of the blobs of each version."""
         return {
-            version
-            for version, added in self.added.items()
-            if added <= position < self.removed.get(version, math.inf)
+            version: {each.blob_id for each in CONTENT.decode(row.attachment).extents}
+            for row, (version, _) in self._version_rows(self._rows or {})
         }
 
     def _update(self, tables):
@@ -117,7 +161,8 @@ class Contents:
         position, _ = applied_position(snapshot)
         if position <= self.position:
             return
-        self.position, self.snapshot = position, snapshot
+        self.position, self.snapshot, self._tables = position, snapshot, tables
+        self.past_blobs |= self.referenced_blobs()
         rows = {table: dict(tables[table].by_key) for table in _TABLES}
         if rows == self._rows:
             return
@@ -126,21 +171,24 @@ class Contents:
         warm = {version for version in before if not version.is_cold}
         self.has_transitioned = any(it.is_cold and it in warm for it in self.versions)
         added, removed = sorted(self.versions - before), sorted(before - self.versions)
-        self.added.update(dict.fromkeys(added, position))
-        self.removed.update(dict.fromkeys(removed, position))
+        self.added.update(added)
+        self.removed.update(removed)
+        self._history.append((position, self.versions))
         self._on_change(self, added, removed)
+
+    def _version_rows(self, rows):
+        for table in (Table.OBJECTS, Table.OBJECT_VERSIONS):
+            for key, row in rows.get(table, {}).items():
+                if bucket := self._bucket_names.get(key[:_PREFIX_LENGTH]):
+                    yield row, _decode_version(bucket, table, key, row.value)
 
     def _decode(self, rows):
         buckets = [BUCKET.decode(row.value) for row in rows[Table.BUCKETS].values()]
-        names = {bucket_prefix(bucket.bucket_id): bucket.name for bucket in buckets}
+        names = self._bucket_names = {bucket_prefix(it.bucket_id): it.name for it in buckets}
         self.removed_buckets |= self.buckets.difference(names.values())
         self.buckets = set(names.values())
-        self.versions = {
-            _decode_version(names[key[:_PREFIX_LENGTH]], table, key, row.value)
-            for table in (Table.OBJECTS, Table.OBJECT_VERSIONS)
-            for key, row in rows[table].items()
-            if key[:_PREFIX_LENGTH] in names
-        }
+        self.locks = dict(decoded for _, decoded in self._version_rows(rows))
+        self.versions = set(self.locks)
         self.hidden = {
             _version(*decode_history_key(key)[:2], conflict.metadata)
             for key, row in rows[Table.CONFLICTS].items()

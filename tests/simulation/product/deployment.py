@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from inspect import isawaitable
 
-from tests.simulation.geo.ways import Ways
+from tests.simulation.product.links import Links
 from tests.simulation.product.model import Model
 from tests.simulation.product.overlaps import Activity
 from tests.simulation.product.plan import REGION_NAMES
 from tests.simulation.product.region import Region
+from tests.simulation.product.workload import Workload
 from tests.simulator.errors import SimulationError
 from tests.simulator.process import Process, SimulatedTasks
 from tests.simulator.scheduler import Scheduler
@@ -31,6 +32,9 @@ class Deployment:
         regions: the regions that the deployment currently lists, by name.
         bodies: the data of each write, by write ID.
         claim_counts: how often each kind of claim has been checked.
+        keeper: a region that is never destroyed and never loses a blob.
+        has_old_state: whether a region has returned from a snapshot or a backup.
+        actions: the procedures and faults that have started, each with the name of its region.
     """
 
     def __init__(self, seed, trace, plan):
@@ -46,11 +50,15 @@ class Deployment:
         self.model = Model(self.now_s, self.activity, self.log)
         self.bodies = {}
         self.claim_counts = Counter()
-        self.ways = Ways(self.scheduler)
+        self.ways = Links(self.scheduler)
+        self.workload = Workload(self)
+        self.has_old_state = False
+        self.actions = []
         self.regions = {}
         names = REGION_NAMES[: len(plan.node_counts)]
         for name, node_count in zip(names, plan.node_counts, strict=True):
             self.start_region(name, tuple(each for each in names if each != name), node_count)
+        self.keeper = self.regions[names[-1]]
 
     def start_region(self, name, others, node_count):
         """Starts an empty region, which takes over the address of any earlier one."""
@@ -73,13 +81,24 @@ class Deployment:
 
     async def until(self, poll, what, timeout_s=_TIMEOUT_S):
         """Calls a function or coroutine function until its result is true, and returns that."""
+        if result := await self.holds_within(poll, timeout_s):
+            return result
+        raise StuckError(f"still waiting for {what} after {timeout_s:.0f} s")
+
+    async def until_none(self, find_problems, error, timeout_s):
+        """Waits until a function yields no problem. Raises an error with those that remain."""
+        if not await self.holds_within(lambda: not any(find_problems()), timeout_s):
+            raise error("; ".join(list(find_problems())[:4]))
+
+    async def holds_within(self, poll, timeout_s):
+        """Like `until`, but returns None if the time runs out."""
         deadline_s = self.now_s() + timeout_s
         while self.now_s() < deadline_s:
             result = poll()
             if result := await result if isawaitable(result) else result:
                 return result
             await self.sleep(_POLL_S)
-        raise StuckError(f"still waiting for {what} after {timeout_s:.0f} s")
+        return None
 
     async def gather(self, coroutines):
         """Runs coroutines concurrently, because simulated time costs CPU time."""

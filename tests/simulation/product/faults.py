@@ -6,6 +6,8 @@ from tests.simulation.nemesis import Nemesis
 from tests.simulation.product.region import SPARE_DEVICE
 from tests.simulator.breakable_disk import Fault
 
+_DAY_MS = 24 * 60 * 60 * 1000
+
 
 async def _last_a_while(deployment):
     await deployment.sleep(deployment.random.uniform(1.0, 6.0))
@@ -43,8 +45,43 @@ async def unmount_device(deployment, region):
     node.kill_all()
     node.device_faults[SPARE_DEVICE] = Fault.GONE
     await _last_a_while(deployment)
-    node.kill_all()
-    node.device_faults.pop(SPARE_DEVICE, None)
+    if SPARE_DEVICE not in node.lost_devices:
+        node.kill_all()
+        node.device_faults.pop(SPARE_DEVICE, None)
+        region.contents.forget_garbage()
+
+
+async def slow_down_link(deployment, region):
+    """Limits the bandwidth from a region to its peers, and sometimes leaves a mild limit."""
+    rates = deployment.ways.uplink_bytes_per_s
+    rates[region.name] = deployment.random.choice((3000, 15_000))
+    try:
+        await _last_a_while(deployment)
+    finally:
+        rates[region.name] = deployment.random.choice((None, 40_000))
+
+
+async def shift_clock(deployment, region):
+    """Sets the clocks of a region forward or back by some seconds, and later corrects them."""
+    offset_ms = deployment.random.choice((-3000, 1500, 3000))
+    deployment.model.skew_s += abs(offset_ms) / 1000
+    for node in region.nodes:
+        node.machine.clock.leap(offset_ms)
+    await _last_a_while(deployment)
+    for node in region.nodes:
+        node.machine.clock.leap(-offset_ms)
+
+
+async def boot_in_the_future(deployment, region):
+    """Restarts a single server with a clock that is a day ahead, and later corrects the clock."""
+    (server,) = region.nodes
+    # The server continues from the time that it stored when it started.
+    deployment.model.skew_s += deployment.now_s()
+    server.kill_all()
+    server.machine.clock.leap(_DAY_MS)
+    await _last_a_while(deployment)
+    server.kill_all()
+    server.machine.clock.leap(-_DAY_MS)
 
 
 async def crash_repeatedly(deployment, region):

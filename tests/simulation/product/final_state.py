@@ -8,10 +8,11 @@ from functools import partial
 from tests.simulation.final_checks import check_rows
 from tests.simulation.geo.agreement import RegionsDisagreeError
 from tests.simulation.outside import check_order_per_key
-from tests.simulation.product import claims
-from tests.simulation.product.deployment import StuckError
-from tests.simulation.product.plan import PLAIN, REPLICA, VERSIONED, Feature
+from tests.simulation.product import claims, liveness
+from tests.simulation.product.lock_clients import check_locks
+from tests.simulation.product.plan import IMPORTED, PLAIN, REPLICA, VERSIONED, Feature
 from tests.simulator.errors import SimulationError
+from tests.support.object_import import control_body
 
 _TIMEOUT_S = 40.0
 
@@ -32,7 +33,13 @@ async def until_converged(deployment):
 
 async def check_final_state(deployment, writes):
     """Checks that the regions agree, that everything was delivered, and that all data is intact."""
+    regions = list(deployment.regions.values())
+    if not deployment.has_old_state:  # The regions must converge without the operator.
+        await until_converged(deployment)
+    await deployment.gather(liveness.until_equal(deployment, it) for it in regions if it.others)
     await until_converged(deployment)
+    if Feature.IMPORT in deployment.plan.features:
+        await _abandon_import(deployment, min(regions, key=lambda each: each.name))
     if Feature.BUCKET_REPLICATION in deployment.plan.features:
         await _retry_bucket_replication(deployment)
     if Feature.NOTIFICATIONS in deployment.plan.features:
@@ -40,7 +47,16 @@ async def check_final_state(deployment, writes):
     await _until_none(deployment, partial(_undelivered, deployment, writes), NotDeliveredError)
     if Feature.NOTIFICATIONS in deployment.plan.features:
         await _release_set_aside(deployment, writes)
-    await deployment.gather(_check_data(deployment, it) for it in deployment.regions.values())
+    await deployment.gather(_check_data(deployment, it) for it in regions)
+    await deployment.gather(liveness.check_progress(deployment, it) for it in regions)
+
+
+async def _abandon_import(deployment, home):
+    """Ends an import that the loss of its region has interrupted."""
+    target = f"/{IMPORTED}?x-rucket-import="
+    if json.loads((await home.require("GET", target)).body)["phase"] == "running":
+        await home.require("POST", target, control_body("abandon"))
+        await until_converged(deployment)
 
 
 async def _release_set_aside(deployment, writes):
@@ -69,18 +85,17 @@ async def _retry_bucket_replication(deployment):
 
 async def _check_data(deployment, region):
     await claims.read_all(deployment, region)
+    await check_locks(deployment, region)
+    await deployment.workload.access.check(region)
     if region.cluster:
         region.cluster.compare_logs()
     else:
         with region.nodes[0].onlooker() as context:
-            await context.tasks.run_blocking(check_rows, context)
+            await context.tasks.run_blocking(check_rows, context, region.lost_blobs)
 
 
 async def _until_none(deployment, find_problems, error):
-    try:
-        await deployment.until(lambda: not any(find_problems()), "convergence", _TIMEOUT_S)
-    except StuckError:
-        raise error("; ".join(list(find_problems())[:4])) from None
+    await deployment.until_none(find_problems, error, _TIMEOUT_S)
 
 
 def _differences(deployment):

@@ -20,6 +20,8 @@ _LIMITS = {
     "rucket.jobs.bucket_replication.follower._BUCKET_SCAN_INTERVAL_S": 2.0,
     "rucket.jobs.lifecycle._BLOCKED_POLL_S": 0.5,
     "rucket.store.reserve.CHECK_INTERVAL_S": 2.0,
+    "rucket.store.reserve.RESERVE_BYTES_MAX": 256 * 1024,
+    "rucket.store.blobs.node_blobs.REPLICA_HEADROOM_BYTES": 8192,
 }
 
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from contextlib import contextmanager
-from itertools import combinations
+from itertools import combinations, product
 
-from tests.simulation.product.plan import Feature
+from tests.simulation.product.plan import EXCLUSIONS, Feature
 
-ALL_PAIRS = tuple(combinations(sorted(Feature), 2))
+_EXCLUDED_PAIRS = {tuple(sorted(pair)) for groups in EXCLUSIONS for pair in product(*groups)}
+ALL_PAIRS = tuple(it for it in combinations(sorted(Feature), 2) if it not in _EXCLUDED_PAIRS)
 
 
 class Activity:

@@ -10,6 +10,12 @@ REGION_NAMES = ("ap", "eu", "us")
 PLAIN, VERSIONED, MIXED, REPLICA = "plain", "versioned", "mixed", "replica"
 """The buckets. Clients keep suspending and enabling versioning in the third one."""
 
+ARCHIVE, LOGS, SHARED = "archive", "logs", "shared"
+"""The target of moves, the bucket that fills a disk, and the bucket whose policy changes."""
+
+LOCK_BUCKETS = LOCKED, LOCKABLE, IMPORTED = "locked", "lockable", "imported"
+"""The buckets with Object Lock. Clients enable it in the second one while the run is under way."""
+
 
 class Feature(enum.StrEnum):
     """Something that clients use, the operator does, or the environment causes."""
@@ -39,6 +45,19 @@ class Feature(enum.StrEnum):
     PARTITION = "partition"
     UNMOUNTED_DEVICE = "unmounted-device"
     CRASHES = "crashes"
+    OBJECT_LOCK = "object-lock"
+    IAM = "iam"
+    MOVES = "moves"
+    IMPORT = "import"
+    FULL_DISK = "full-disk"
+    DEVICE_LOSS = "device-loss"
+    CORRUPTION = "corruption"
+    SLOW_LINK = "slow-link"
+    WRONG_CLOCK = "wrong-clock"
+    CLOCK_JUMP = "clock-jump"
+    REMOVED_REGION_RUNS = "removed-region-runs"
+    OLD_SNAPSHOT = "old-snapshot"
+    OLD_BACKUP = "old-backup"
 
 
 _PREREQUISITES = {
@@ -47,8 +66,21 @@ _PREREQUISITES = {
     Feature.RESTORE: Feature.BACKUP,
     Feature.BACKUP: Feature.RESTORE,  # Only a restore can check that a backup has finished.
 }
+DAMAGE_FEATURES = {Feature.DEVICE_LOSS, Feature.CORRUPTION}
+_BACKUPS = {Feature.BACKUP, Feature.RESTORE, Feature.OLD_BACKUP}
+EXCLUSIONS = (
+    (DAMAGE_FEATURES, _BACKUPS),  # A damaged part or hidden version fails every backup.
+    ({Feature.DEVICE_LOSS}, {Feature.DRAINING}),  # Both need the spare device.
+)
 CLUSTER_FEATURES = {Feature.NODE_STOP, Feature.NODE_REPLACEMENT}
-_REGION_DESTRUCTIONS = (Feature.REGION_LOSS, Feature.REGION_REMOVAL, Feature.REGION_REFILL)
+_REGION_DESTRUCTIONS = (
+    Feature.REGION_LOSS,
+    Feature.REGION_REMOVAL,
+    Feature.REGION_REFILL,
+    Feature.REMOVED_REGION_RUNS,
+    Feature.OLD_SNAPSHOT,
+    Feature.OLD_BACKUP,
+)
 _LAYOUT_WEIGHTS = {(1,): 2, (1, 1): 7, (1, 1, 1): 6, (3,): 1, (4,): 1, (3, 1): 2, (3, 1, 1): 1}
 
 
@@ -77,13 +109,21 @@ class Plan:
         """Returns the plan of a seed. Clusters are rare, because each node costs CPU time."""
         source = random.Random(f"{seed}/product")
         (layout,) = source.choices(list(_LAYOUT_WEIGHTS), list(_LAYOUT_WEIGHTS.values()))
-        share = source.choice((0.25, 0.5, 0.75))
+        share = source.choice((0.2, 0.35, 0.6))
         features = {each for each in Feature if source.random() < share}
         features |= {_PREREQUISITES[each] for each in features & _PREREQUISITES.keys()}
         if max(layout) == 1:
             features -= CLUSTER_FEATURES
         if len(layout) == 1:
-            features -= {Feature.PARTITION, Feature.GLOBAL_WRITES}
+            features -= {Feature.PARTITION, Feature.GLOBAL_WRITES, Feature.SLOW_LINK}
+            features -= DAMAGE_FEATURES | {Feature.CLOCK_JUMP}
+        for one, other in EXCLUSIONS:
+            if features & one and features & other:
+                features -= source.choice((one, other))
+        has_slow_objects = max(layout) == 1 and not features & {
+            Feature.FULL_DISK,
+            Feature.SLOW_LINK,
+        }
         # At least one region keeps its data.
         destructions = [each for each in _REGION_DESTRUCTIONS if each in features]
         source.shuffle(destructions)
@@ -93,5 +133,5 @@ class Plan:
             duration_s=source.uniform(7.0, 12.0),
             packed_size_bytes_max=source.choice((0, 16 * 1024)),
             is_concentrated=source.random() < 0.5,
-            slow_share=source.choice((0.0, 0.15)) if max(layout) == 1 else 0.0,
+            slow_share=source.choice((0.0, 0.15)) if has_slow_objects else 0.0,
         )

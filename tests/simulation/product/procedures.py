@@ -6,7 +6,7 @@ from functools import partial
 
 from rucket.backup.cluster_backup import choose_backup, restore_cluster
 from rucket.store.backups.creation import complete_backups
-from tests.simulation.product import claims
+from tests.simulation.product import claims, liveness
 from tests.simulation.product.plan import PLAIN, Feature
 from tests.simulation.product.region import SPARE_DEVICE, Region, key_settings
 from tests.simulator.breakable_disk import Fault
@@ -65,26 +65,32 @@ async def replace_nodes(deployment, region):
     )
 
 
-async def back_up_and_restore(deployment, region):
-    """Schedules backups, and restores the newest one on a server with no access to the region."""
-    position, target = region.contents.position, region.outside.backups
-    count, blocking = deployment.random.randint(1, 2), deployment.tasks.run_blocking
+async def scheduled_backup(deployment, region, count):
+    """Schedules backups, waits for some new ones to finish, and returns the newest."""
+    target, blocking = region.outside.backups, deployment.tasks.run_blocking
+    count += len(await blocking(complete_backups, target))
 
     async def has_finished():
         return len(await blocking(complete_backups, target)) >= count
 
     await region.reconfigure({"backup": {"target": "/backups", "interval_s": 2, "keep": 99}})
     await deployment.until(has_finished, f"a backup of {region.name}")
-    backup = await blocking(choose_backup, target, "")
+    return await blocking(choose_backup, target, "")
+
+
+async def back_up_and_restore(deployment, region):
+    """Restores a new backup on a server with no access to the region."""
+    position, target = region.contents.position, region.outside.backups
+    backup = await scheduled_backup(deployment, region, deployment.random.randint(1, 2))
     expected = region.contents.versions_at(backup.position)
     model = deployment.model.fork(expected, region.contents)
     restored = Region(deployment, "restored", (), 1, model=model, keys=region.keys)
     restored.start()
     try:
         with deployment.activity.during(Feature.RESTORE):
-            restore = partial(_restore, deployment, restored.nodes[0], target, backup)
-            await deployment.until(restore, f"the restore of {region.name}")
-        missing = sorted(expected - restored.contents.added.keys())
+            attempt = partial(restore, deployment, restored.nodes[0], target, backup)
+            await deployment.until(attempt, f"the restore of {region.name}")
+        missing = sorted(expected - restored.contents.added)
         objections = [f"the restore lacks {version}" for version in missing]
         if backup.position < position:
             objections.append(f"it ends at record {backup.position} instead of {position}")
@@ -94,39 +100,45 @@ async def back_up_and_restore(deployment, region):
         restored.destroy()
 
 
-async def _restore(deployment, server, target, backup):
+async def restore(deployment, server, target, backup):
+    """Runs `rucket restore`. Returns False if the server is not running yet."""
     if not server.running_gateways():
         return False
     process = Process(deployment.scheduler, f"{server.prefix}restore-{deployment.now_s()}")
     with server.onlooker() as context:
         host = server.host(process)
         process.loop_paths = server.maintenance.process.loop_paths
-        restore = restore_cluster(server.config, context, target, backup, lambda *_: None, host)
-        return await context.tasks.spawn(restore, "restore")
+        work = restore_cluster(server.config, context, target, backup, lambda *_: None, host)
+        return await context.tasks.spawn(work, "restore")
+
+
+async def until_removable(deployment, region):
+    """Moves clients away, and waits until a region reports that nothing is missing."""
+    region.is_closed = True
+    await deployment.until(lambda: not region.client_count, f"the clients of {region.name}")
+    has_no_lag = partial(claims.has_no_lag, deployment, region)
+    await deployment.until(has_no_lag, f"no lag in {region.name}")
+    await liveness.until_equal(deployment, region)
+    await deployment.until(has_no_lag, f"no lag in {region.name}")
 
 
 async def remove_region(deployment, region):
-    """Moves clients away, and destroys a region as soon as it reports that nothing is missing."""
-    region.is_closed = True
-    await deployment.until(lambda: not region.client_count, f"the clients of {region.name}")
-    for claim in (claims.has_no_lag, claims.is_verified, claims.has_no_lag):
-        await deployment.until(
-            partial(claim, deployment, region), f"{claim.__name__} in {region.name}"
-        )
-    _destroy(deployment, region)
-    await _unlist(deployment, region)
+    """Destroys a region as soon as it can be removed."""
+    await until_removable(deployment, region)
+    destroy(deployment, region)
+    await unlist(deployment, region)
 
 
 async def lose_region(deployment, region):
     """Destroys a region without warning, and then removes it from the settings of the others."""
-    _destroy(deployment, region)
+    destroy(deployment, region)
     await deployment.sleep(deployment.random.random() * 2)
-    await _unlist(deployment, region)
+    await unlist(deployment, region)
 
 
 async def refill_region(deployment, region):
     """Destroys a region without warning, and starts it again with empty disks."""
-    _destroy(deployment, region)
+    destroy(deployment, region)
     await deployment.sleep(deployment.random.random())
     empty = deployment.start_region(region.name, region.others, len(region.nodes))
 
@@ -140,13 +152,15 @@ async def refill_region(deployment, region):
     await deployment.until(is_filled, f"the backfill of {region.name}")
 
 
-def _destroy(deployment, region):
+def destroy(deployment, region):
+    """Destroys the disks of a region, which the other regions still list."""
     deployment.log(f"{region.name} is destroyed")
     region.contents.is_lost = True
     region.destroy()
 
 
-async def _unlist(deployment, region):
+async def unlist(deployment, region):
+    """Removes a region from the settings of the other regions."""
     del deployment.regions[region.name]
     for other in deployment.regions.values():
         other.others = tuple(name for name in other.others if name != region.name)

@@ -18,8 +18,9 @@ from rucket.state.rules.stream_rules import stream_position
 from tests.simulation.geo.region_world import serve_both
 from tests.simulation.outside import Outside
 from tests.simulation.product.contents import Contents
+from tests.simulation.product.disks import COLD_DEVICE, stored_blobs
 from tests.simulation.product.model import DAY_S
-from tests.simulation.product.plan import PLAIN, Feature
+from tests.simulation.product.plan import LOCK_BUCKETS, PLAIN, Feature
 from tests.simulation.product.servers import RegionCluster, SingleServer
 from tests.simulation.s3_client import S3Client, UnexpectedAnswerError
 from tests.simulation.world import CREDENTIALS, DEVICES
@@ -34,10 +35,12 @@ _REFUSALS = (
     b"Conflict",
     b"AlreadyOwned",
     b"DeleteMarker",
+    b"no undecided versions",
 )
+_LOCK_REFUSALS = (b"AccessDenied", b"InvalidRequest", b"InvalidArgument", b"InvalidBucketState")
 _REQUEST_TIMEOUT_S = 6.0
 _NEVER_HANG_UP = SimpleNamespace(random=lambda: 1.0)
-_COLD_DEVICE = {"path": "/cold", "storage_classes": ["GLACIER_IR"]}
+_COLD_DEVICE = {"path": COLD_DEVICE, "storage_classes": ["GLACIER_IR"]}
 """A transition moves data only if its storage class has a separate device."""
 
 
@@ -79,10 +82,13 @@ class Region:
 
     Attributes:
         others: the peer regions in the settings file.
+        has_geo: whether that file has a ``[geo]`` section, which outlasts the last peer.
         keys: every master key that the region has had, starting with the newest.
         client_count: the number of clients that are using the region right now.
         is_closed: whether the operator has directed clients to other regions.
         procedures: the tasks that end when the region is destroyed.
+        lost_blobs: the IDs of the blobs that faults have destroyed.
+        known_losses: the lost blobs that Rucket has been told about or has reported.
     """
 
     def __init__(self, deployment, name, others, node_count, *, model=None, keys=()):
@@ -95,29 +101,35 @@ class Region:
         self.outside = Outside(scheduler, f"{prefix}outside")
         self.outside.failure_rate = 0.2
         self.outside.bad_keys[f"{PLAIN}/key-0"] = MessageRejectedError
+        self.has_geo = bool(others)
         self.client_count = 0
         self.is_closed = self.is_destroyed = self._is_locked = False
         self.procedures = []
+        self.lost_blobs, self.known_losses = set(), set()
         self._deployment = deployment
         if node_count == 1:
             self.cluster, self.nodes = None, [SingleServer(self, scheduler, prefix)]
         else:
             self.cluster = RegionCluster(self, scheduler, prefix, node_count)
             self.nodes = list(self.cluster.nodes.values())
-        self._client = S3Client(
-            replace(CREDENTIALS, region=name),
-            deployment.tasks,
-            SimulatedClock(scheduler, "clients"),
+        self._clock = SimulatedClock(scheduler, "clients")
+
+    def _client(self, credentials):
+        return S3Client(
+            replace(credentials, region=self.name),
+            self._deployment.tasks,
+            self._clock,
             self.pick_gateway,
             random=_NEVER_HANG_UP,
             may_fail=lambda: True,
         )
 
-    def start(self):
-        """Starts the servers with empty disks."""
+    def start(self, *, has_data=False):
+        """Starts the servers, by default with empty disks."""
         for node in self.nodes:
             node.on_job_step.append(self._note_job)
-            node.prepare_disk()
+            if not has_data:
+                node.prepare_disk()
             node.start()
 
     def _note_job(self, job, result):
@@ -167,12 +179,19 @@ class Region:
         is_open = self.has_started and not self.is_closed
         return is_open and any(node.running_gateways() for node in self.nodes)
 
+    def unreadable_versions(self, lost_blobs):
+        """Returns the versions that need a lost blob that has not been stored again."""
+        missing = lost_blobs and lost_blobs - stored_blobs(self.nodes[0]).keys()
+        if not missing:
+            return set()
+        return {it for it, needed in self.contents.blob_ids().items() if needed & missing}
+
     def pick_gateway(self):
         """Returns a running gateway, or None."""
         running = [each for node in self.nodes for each in node.running_gateways()]
         return self._deployment.random.choice(running) if running else None
 
-    async def send(self, method, target, body=b"", headers=None):
+    async def send(self, method, target, body=b"", headers=None, credentials=CREDENTIALS):
         """Sends a request once. Returns None if the outcome is unknown."""
         if not any(node.running_gateways() for node in self.nodes):
             return None
@@ -180,12 +199,13 @@ class Region:
         if isinstance(body, str):
             body = body.encode()
             digest = hashlib.md5(body, usedforsecurity=False).digest()
-            headers = {"content-md5": base64.b64encode(digest).decode()}
+            headers = {**(headers or {}), "content-md5": base64.b64encode(digest).decode()}
         log = self._deployment.log
         log(f"{self.name}: {method} {target} {headers or ''}")
         try:
             request, response = await self._deployment.tasks.within(
-                _REQUEST_TIMEOUT_S, self._client.send(method, path, query, headers, body)
+                _REQUEST_TIMEOUT_S,
+                self._client(credentials).send(method, path, query, headers, body),
             )
         except (ConnectionLostError, TimeoutError):
             return None
@@ -193,15 +213,22 @@ class Region:
         log(f"{self.name}: {method} {target}: {response.status} {response.body * is_document}")
         if response.status in (500, 503):
             return None
-        if response.status >= 400 and not any(code in response.body for code in _REFUSALS):
+        refusals = _REFUSALS + _LOCK_REFUSALS * (path.split("/")[1] in LOCK_BUCKETS)
+        is_expected = (
+            any(code in response.body for code in refusals)
+            or self.is_destroyed  # The peers of a removed region reject what it forwards.
+            or (response.status == 403 and credentials is not CREDENTIALS)
+            or (response.status == 404 and method == "HEAD")
+        )
+        if response.status >= 400 and not is_expected:
             raise UnexpectedAnswerError(request, response)
         return response
 
-    async def require(self, method, target, body=b""):
+    async def require(self, method, target, body=b"", headers=None):
         """Repeats a request until it succeeds, and returns the response."""
 
         async def send():
-            response = await self.send(method, target, body)
+            response = await self.send(method, target, body, headers)
             is_done = response and (response.status < 300 or b"AlreadyOwned" in response.body)
             return response if is_done else None
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from tests.simulation.product import claims, faults, procedures
+from tests.simulation.product import claims, damage, faults, liveness, old_state, procedures
 from tests.simulation.product.deployment import Deployment
 from tests.simulation.product.final_state import check_final_state, until_converged
 from tests.simulation.product.limits import small_limits
-from tests.simulation.product.plan import CLUSTER_FEATURES, Feature, Plan
-from tests.simulation.product.workload import Workload
+from tests.simulation.product.plan import CLUSTER_FEATURES, DAMAGE_FEATURES, Feature, Plan
 from tests.simulator.errors import Cancelled, SimulationError
 from tests.simulator.trace import Trace
 
@@ -27,20 +26,32 @@ _LOCAL_ACTIONS = {
     Feature.PARTITION: faults.partition,
     Feature.UNMOUNTED_DEVICE: faults.unmount_device,
     Feature.CRASHES: faults.crash_repeatedly,
+    Feature.IMPORT: lambda deployment, region: deployment.workload.locks.import_twice(region),
+    Feature.FULL_DISK: liveness.fill_disk,
+    Feature.DEVICE_LOSS: damage.lose_device,
+    Feature.CORRUPTION: damage.corrupt_blob,
+    Feature.SLOW_LINK: faults.slow_down_link,
+    Feature.WRONG_CLOCK: faults.shift_clock,
+    Feature.CLOCK_JUMP: faults.boot_in_the_future,
 }
 _DESTRUCTIONS = {
     Feature.REGION_LOSS: procedures.lose_region,
     Feature.REGION_REMOVAL: procedures.remove_region,
     Feature.REGION_REFILL: procedures.refill_region,
+    Feature.REMOVED_REGION_RUNS: old_state.run_removed_region,
+    Feature.OLD_SNAPSHOT: old_state.return_from_snapshot,
+    Feature.OLD_BACKUP: old_state.return_from_backup,
 }
 
 
 class ProductFailedError(Exception):
     """A run has found a fault."""
 
-    def __init__(self, seed, now_s, error):
+    def __init__(self, seed, deployment, error):
         super().__init__(
-            f"seed {seed} fails at {now_s:.3f} s: {type(error).__name__}: {error}\n"
+            f"seed {seed} fails at {deployment.now_s():.3f} s: {type(error).__name__}: {error}\n"
+            f"  Nodes by region: {deployment.plan.node_counts}. "
+            f"Actions so far: {', '.join(deployment.actions) or 'none'}\n"
             f"  Replay it with: python -m tests.simulation.product --replay {seed}"
         )
         self.error = error
@@ -59,9 +70,10 @@ async def random_course(deployment, workload):
     """Starts each action of the plan at a random time in a random region, while clients work."""
     features, source = deployment.plan.features, deployment.random
     victims = source.sample(list(deployment.regions.values()), len(deployment.regions))
+    deployment.keeper = victims[0]
     await deployment.gather(
         [
-            *workload.clients(),
+            *workload.clients(deployment.plan.duration_s),
             *(_act_locally(deployment, it) for it in _LOCAL_ACTIONS if it in features),
             *(_destroy(deployment, it, victims.pop()) for it in _DESTRUCTIONS if it in features),
         ]
@@ -85,7 +97,7 @@ async def _act_locally(deployment, feature):
         for region in deployment.regions.values()
         if not region.is_destroyed
         and region.contents.buckets
-        and (region.cluster or feature not in CLUSTER_FEATURES)
+        and _is_possible(deployment, feature, region)
     ]
     if regions:
         region = deployment.random.choice(
@@ -97,7 +109,18 @@ async def _act_locally(deployment, feature):
             await task
 
 
+def _is_possible(deployment, feature, region):
+    if feature in DAMAGE_FEATURES:
+        return not region.cluster and region is not deployment.keeper
+    if feature is Feature.CLOCK_JUMP:
+        return not region.cluster
+    if feature is Feature.IMPORT:
+        return region.name == min(deployment.regions)  # An import runs in the home region.
+    return region.cluster or feature not in CLUSTER_FEATURES
+
+
 async def _perform(deployment, feature, region):
+    deployment.actions.append(f"{feature} in {region.name}")
     deployment.log(f"{feature} starts in {region.name}")
     with deployment.activity.during(feature):
         await (_LOCAL_ACTIONS | _DESTRUCTIONS)[feature](deployment, region)
@@ -113,13 +136,15 @@ async def _watch_lag(deployment):
 
 
 async def _live(deployment, course):
-    workload, regions = Workload(deployment), list(deployment.regions.values())
+    workload, regions = deployment.workload, list(deployment.regions.values())
     await deployment.until(lambda: all(it.has_started for it in regions), "the first start")
     await workload.create_buckets(regions[0])
     if Feature.GLOBAL_WRITES in deployment.plan.features:
         await workload.enable_global_writes(regions[0])
     await until_converged(deployment)
     deployment.tasks.spawn(_watch_lag(deployment), "lag")
+    if deployment.plan.features & DAMAGE_FEATURES:
+        deployment.tasks.spawn(damage.delete_unrecoverable(deployment), "unrecoverable versions")
     await course(deployment, workload)
     await check_final_state(deployment, workload.writes)
 
@@ -140,7 +165,7 @@ def run_seed(seed, plan=None, course=random_course, listener=None):
             deployment.scheduler.run(deployment.observer, _live(deployment, course))
             digest = trace.hexdigest()
         except (Exception, SimulationError) as error:
-            raise ProductFailedError(seed, deployment.now_s(), error) from error
+            raise ProductFailedError(seed, deployment, error) from error
         finally:
             deployment.scheduler.close()
     return Result(digest, deployment.now_s(), deployment.activity.pairs(), deployment.claim_counts)

@@ -1,4 +1,4 @@
-"""Planted bugs, each of which restores a fault of an earlier release."""
+"""Planted bugs, most of which restore a fault of an earlier release."""
 
 from __future__ import annotations
 
@@ -8,18 +8,24 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.cluster.log import snapshot_install
 from rucket.daemon.wiring import checkpoints
 from rucket.jobs import key_rotation, lifecycle_holds
+from rucket.jobs.garbage import GarbageCollector
 from rucket.jobs.region_comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.region_messages import SentVersion
 from rucket.service.admin import master_keys
-from rucket.service.geo import sending
+from rucket.service.geo import outgoing, send_order, sending
+from rucket.service.geo.admission import Admission
 from rucket.service.geo.catch_up import CatchUp, Confirmation
 from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.identity import user_administration
 from rucket.state.commands import MergeBucket
 from rucket.state.master_keys import KeyState
+from rucket.wire.internode import region_server
 from tests.simulation.cluster.claims import FalseClaimError
 from tests.simulation.geo.agreement import RegionsDisagreeError
+from tests.simulation.product.access import RevocationUndoneError
 from tests.simulation.product.deployment import StuckError
+from tests.simulation.product.liveness import SpaceNotReturnedError
 from tests.simulation.product.model import BucketRevivedError, ResurrectionError, VersionLostError
 
 if TYPE_CHECKING:
@@ -54,7 +60,8 @@ def _trust_a_single_scan(patch):
 
 
 def _take_unreadable_for_deleted(patch):
-    patch(sending, "current_content", lambda *_: None)
+    for module in (outgoing, sending):
+        patch(module, "current_content", lambda *_: None)
 
 
 def _discard_the_installed_checkpoint(patch):
@@ -88,6 +95,28 @@ def _revive_the_bucket_first(patch):
 
     patch(IncomingChanges, "_apply_change", revive_and_apply)
     patch(sending, "_is_bucket_deleted", lambda *_: False)
+    patch(send_order._Earlier, "add", lambda *_: None)  # The deletions overtake the transfer.
+
+
+def _admit_every_sender(patch):
+    patch(region_server, "admit_sender", lambda *_, **__: None)
+
+
+def _ignore_the_horizon(patch):
+    patch(Admission, "is_old", lambda *_: False)
+    patch(Admission, "is_revival", lambda *_: False)
+
+
+async def _do_nothing(*_):
+    return 0
+
+
+def _never_collect_garbage(patch):
+    patch(GarbageCollector, "step", _do_nothing)
+
+
+def _keep_deleted_keys(patch):
+    patch(user_administration, "delete_access_key", _do_nothing)
 
 
 _SKIPPED_VERSION = PlantedBug(_take_unreadable_for_deleted, FalseClaimError, "no lag")
@@ -110,5 +139,9 @@ PLANTED_BUGS = {
     "bucket_deletion_during_transfer": PlantedBug(
         _revive_the_bucket_first, BucketRevivedError, "has returned"
     ),
+    "removed_region_is_erased": PlantedBug(_admit_every_sender, VersionLostError, "without a"),
+    "old_backup_returns": PlantedBug(_ignore_the_horizon, BucketRevivedError, "has returned"),
+    "other_region_is_full": PlantedBug(_never_collect_garbage, SpaceNotReturnedError, "keeps"),
+    "old_snapshot_returns": PlantedBug(_keep_deleted_keys, RevocationUndoneError, "delete-key"),
 }
 """The bug that each scenario must find."""

@@ -17,10 +17,12 @@ from rucket.service.geo import sending
 from rucket.state.job_controls import pause_job
 from rucket.state.rules.bucket_merging import bucket_state
 from tests.simulation.geo.ways import Way
-from tests.simulation.product import claims, procedures
+from tests.simulation.product import claims, damage, faults, liveness, old_state, procedures
 from tests.simulation.product.final_state import until_converged
+from tests.simulation.product.lock_clients import LONG_S
+from tests.simulation.product.lock_model import COMPLIANCE, GOVERNANCE
 from tests.simulation.product.model import DAY_S, SKEW_S, Rules
-from tests.simulation.product.plan import PLAIN, VERSIONED, Feature, Plan
+from tests.simulation.product.plan import ARCHIVE, LOCKABLE, LOCKED, PLAIN, VERSIONED, Feature, Plan
 from tests.simulation.product.region import SPARE_DEVICE
 from tests.simulation.product.run import run_seed
 from tests.simulation.product.workload import SLOW_SIZE_BYTES
@@ -37,9 +39,9 @@ def _scenario(node_counts, *features):
     return register
 
 
-def run_scenario(name, seed):
+def run_scenario(name, seed, listener=None):
     """Runs a scenario. The seed decides the delays and the order of concurrent steps."""
-    return run_seed(seed, *SCENARIOS[name])
+    return run_seed(seed, *SCENARIOS[name], listener)
 
 
 async def _fill(workload, region, bucket, object_count, size_bytes=5000):
@@ -175,6 +177,7 @@ async def bucket_deletion_during_transfer(deployment, workload):
     for _ in range(6):
         await workload.use_temporary_bucket(home, 100_000)
         await deployment.sleep(0.5)
+    await _pause(deployment, home, JobName.GARBAGE, is_paused=False)
 
 
 async def _write_without_bucket_replication(deployment, workload):
@@ -250,6 +253,7 @@ async def bucket_deletion_overtakes_the_tombstone(deployment, workload):
     home, other = deployment.regions.values()
     await _pause(deployment, home, JobName.GARBAGE)
     await home.require("PUT", "/temporary")
+    deployment.ways.piece_delay_s = 0.2  # The transfer outlasts the bucket.
     await workload.put(home, "/temporary/large", 3 * SLOW_SIZE_BYTES)
     await deployment.sleep(1)
     await _pause(deployment, home, JobName.REGION_COMPARISON)
@@ -268,6 +272,9 @@ async def bucket_deletion_overtakes_the_tombstone(deployment, workload):
     batch = Batch(home.name, (bucket_state(home.contents.snapshot, "temporary"),), ())
     await deployment.sleep(SKEW_S)
     await Way(deployment.ways, home.name, other.name).send_changes(batch)
+    await until_converged(deployment)
+    for job_name in (JobName.GARBAGE, JobName.REGION_COMPARISON):
+        await _pause(deployment, home, job_name, is_paused=False)
 
 
 @_scenario((1, 1, 1))
@@ -298,3 +305,175 @@ async def refill_while_a_third_region_is_behind(deployment, workload):
         lambda: third.contents.versions == survivor.contents.versions, "the repair"
     )
     deployment.ways.cut.clear()
+
+
+# --- locks, losses, full disks and old regions
+
+
+async def _put_version(workload, region, path):
+    await workload.put(region, path, 5000)
+    return max(each for each in region.contents.versions if each.path == path)
+
+
+def _cut_off(deployment, region):
+    deployment.ways.cut |= {(region.name, other) for other in region.others}
+    deployment.ways.cut |= {(other, region.name) for other in region.others}
+
+
+@_scenario((1, 1))
+async def removed_region_is_erased(deployment, workload):
+    home, removed = deployment.regions.values()
+    await _fill(workload, home, PLAIN, 3)
+    await old_state.run_removed_region(deployment, removed)
+
+
+@_scenario((1, 1), Feature.OBJECT_LOCK)
+async def governance_retention_after_a_compliance_retention(deployment, workload):
+    home, _ = regions = list(deployment.regions.values())
+    versions = [await _put_version(workload, home, f"/{LOCKED}/{it.name}") for it in regions]
+    for version in versions:
+        assert await workload.locks.retain(home, version, COMPLIANCE, 2.0)
+    await deployment.sleep(3)
+    for region, version in zip(regions, versions, strict=True):
+        assert await workload.locks.retain(region, version, GOVERNANCE, LONG_S)
+
+
+async def _lock_two_versions(workload, region, versions):
+    assert await workload.locks.hold(region, versions[0])
+    assert await workload.locks.retain(region, versions[1], COMPLIANCE, LONG_S)
+
+
+@_scenario((1, 1), Feature.OBJECT_LOCK)
+async def lock_enabled_during_a_partition(deployment, workload):
+    home, other = deployment.regions.values()
+    versions = [await _put_version(workload, home, f"/{LOCKABLE}/{key}") for key in "ab"]
+    await until_converged(deployment)
+    _cut_off(deployment, other)
+    assert await workload.locks.enable(home)
+    await _lock_two_versions(workload, home, versions)
+    for version in versions:
+        await workload.locks.delete(other, version)
+    deployment.ways.cut.clear()
+
+
+@_scenario((1, 1), Feature.OBJECT_LOCK)
+async def home_region_returns_without_its_locks(deployment, workload):
+    home, _ = deployment.regions.values()
+    versions = [await _put_version(workload, home, f"/{LOCKED}/{key}") for key in "ab"]
+    await until_converged(deployment)
+    snapshot = await old_state.take_snapshot(deployment, home)
+    await _lock_two_versions(workload, home, versions)
+    await until_converged(deployment)
+    _cut_off(deployment, home)
+    returned = await old_state.replace_region(deployment, home, snapshot)
+    await deployment.until(lambda: returned.accepts_clients, "the start of the old region")
+    for version in versions:
+        await workload.locks.delete(returned, version)
+    deployment.ways.cut.clear()
+
+
+@_scenario((1, 1), Feature.IMPORT)
+async def import_after_clients_have_set_locks(deployment, workload):
+    home, _ = deployment.regions.values()
+    for _ in range(2):
+        await workload.locks.import_twice(home)
+
+
+@_scenario((1, 1), Feature.FULL_DISK)
+async def home_region_is_full(deployment, _workload):
+    await liveness.fill_disk(deployment, deployment.regions["ap"])
+
+
+@_scenario((1, 1), Feature.FULL_DISK)
+async def other_region_is_full(deployment, _workload):
+    await liveness.fill_disk(deployment, deployment.regions["eu"])
+
+
+async def _damage(deployment, workload, fault):
+    damaged, other = deployment.regions.values()
+    await _fill(workload, other, PLAIN, 8)
+    await until_converged(deployment)
+    await fault(deployment, damaged)
+    assert damaged.lost_blobs
+
+
+@_scenario((1, 1))
+async def comparison_after_a_device_loss(deployment, workload):
+    await _damage(deployment, workload, damage.lose_device)
+
+
+@_scenario((1, 1), Feature.SCRUBBING)
+async def comparison_after_a_quarantine(deployment, workload):
+    await _damage(deployment, workload, damage.corrupt_blob)
+
+
+@_scenario((1, 1))
+async def data_check_after_silent_corruption(deployment, workload):
+    await _damage(deployment, workload, damage.corrupt_blob)
+
+
+async def _return_after_the_purge(deployment, workload, take):
+    home, old = deployment.regions.values()
+    await home.require("PUT", "/retired")
+    paths = await _fill(workload, home, PLAIN, 2) + await _fill(workload, home, "retired", 2)
+    await until_converged(deployment)
+    state = await take(deployment, old)
+    for path in paths:
+        await workload.delete(home, path)
+    await home.require("DELETE", "/retired")
+    for user in workload.access.users:
+        await workload.access.change(home, user, allows=False)
+    await until_converged(deployment)
+    assert await old_state.until_purged(deployment, old)
+    await old_state.replace_region(deployment, old, state)
+
+
+@_scenario((1, 1), Feature.IAM)
+async def old_snapshot_returns(deployment, workload):
+    await _return_after_the_purge(deployment, workload, old_state.take_snapshot)
+
+
+@_scenario((1, 1), Feature.IAM)
+async def old_backup_returns(deployment, workload):
+    await _return_after_the_purge(deployment, workload, old_state.take_backup)
+
+
+@_scenario((1, 1), Feature.MOVES)
+async def move_over_a_slow_link(deployment, workload):
+    home, _ = deployment.regions.values()
+    paths = await _fill(workload, home, PLAIN, 3, 20_000)
+    await until_converged(deployment)
+    deployment.ways.uplink_bytes_per_s[home.name] = 15_000
+    for path in paths:
+        assert await workload.move(home, path, path.replace(PLAIN, ARCHIVE))
+
+
+@_scenario((1, 1), Feature.IAM)
+async def revocations_behind_a_backlog(deployment, workload):
+    home, other = deployment.regions.values()
+    users = workload.access.users
+    for user in users:
+        assert await workload.access.probe(other, user)
+    deployment.ways.uplink_bytes_per_s[home.name] = 15_000
+    await _fill(workload, home, PLAIN, 10, 20_000)
+    for user in users:
+        await workload.access.change(home, user, allows=False)
+    await deployment.sleep(3)
+    assert [await workload.access.probe(other, user) for user in users] == [False] * len(users)
+    assert other.contents.versions != home.contents.versions
+
+
+@_scenario((1, 1), Feature.MOVES, Feature.GLOBAL_WRITES)
+async def move_out_of_a_global_bucket(deployment, workload):
+    await move_over_a_slow_link(deployment, workload)
+
+
+@_scenario((1, 1))
+async def boot_with_a_clock_in_the_future(deployment, workload):
+    home, other = deployment.regions.values()
+    await workload.set_rules(home, PLAIN, Rules(expiration_days=1000))
+    await _fill(workload, home, PLAIN, 2)
+    await faults.boot_in_the_future(deployment, home)
+    await deployment.until(lambda: home.accepts_clients, "the restart")
+    await _fill(workload, home, PLAIN, 1)
+    await _fill(workload, other, PLAIN, 1)

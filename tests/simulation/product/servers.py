@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
+from rucket.daemon.clock_watch import ClockWatch, start_guard, trusted_time_file
+from rucket.runtime.guarded_clock import GuardedClock
+from rucket.service.geo.rejoining import DetachedCommits
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.simulation.cluster.cluster import Cluster
 from tests.simulation.cluster.node import Node
@@ -12,13 +15,18 @@ from tests.simulation.cluster.plan import NAMES, Plan
 from tests.simulation.geo.coordinated import with_coordination
 from tests.simulation.geo.region_world import RegionMixin, StreamCounts
 from tests.simulation.geo.ways import Way
+from tests.simulation.product.disks import BlobVolume, VolumeDisk
 from tests.simulation.world import World
 
 _BACKLOG_BYTES_MAX = (8 * 1024, 1024**3, 1024**3)
 
 
 class _RegionServer(RegionMixin):
-    """A server that reads its list of peer regions at each start. The list may be empty."""
+    """A server that reads its list of peer regions at each start. The list may be empty.
+
+    Attributes:
+        lost_devices: the paths of the devices that never return.
+    """
 
     _clock_step_ms_max = 200
 
@@ -27,6 +35,7 @@ class _RegionServer(RegionMixin):
         self.others = region.others
         self.observer = StreamCounts()
         self._ways = region.ways
+        self.volume, self.lost_devices = BlobVolume(self), set()
         super().__init__(*arguments)
         self.outside = region.outside
 
@@ -35,9 +44,22 @@ class _RegionServer(RegionMixin):
         """See `RegionMixin.region_name`."""
         return self.region.name
 
+    @property
+    def changed_settings(self):
+        """The settings that differ from the defaults of a simulated server."""
+        return self._config_changes
+
+    def cut_power(self):
+        """See `World.cut_power`."""
+        self.region.contents.forget_garbage()
+        super().cut_power()
+
+    def _disk(self, process):
+        return VolumeDisk(super()._disk(process), self.volume)
+
     def _base(self):
         """Skips the mixin if the settings have no ``[geo]`` section."""
-        return super() if self.others else super(RegionMixin, self)
+        return super() if self.region.has_geo else super(RegionMixin, self)
 
     def _config_values(self):
         self.others = self.region.others
@@ -45,7 +67,7 @@ class _RegionServer(RegionMixin):
 
     def _service_settings(self):
         settings = super()._service_settings()
-        return settings if self.others else replace(settings, region_rank=None)
+        return settings if self.region.has_geo else replace(settings, region_rank=None)
 
     def _job_resources(self, process):
         resources, region = super()._job_resources(process), self.region
@@ -55,6 +77,7 @@ class _RegionServer(RegionMixin):
     def _new_machine(self, name):
         machine = super()._new_machine(name)
         self.region.contents.watch(machine.index_file)
+        self.volume.attach(machine.device)
         return machine
 
     def _new_context(self, process, devices=None):
@@ -65,8 +88,12 @@ class _RegionServer(RegionMixin):
 
     def _make_gateway(self, process, devices=None):
         index = self.machine.index_file.open(process)
+        gateway = self._base()._make_gateway(process, devices)
+        if not self.region.has_geo:
+            commits = DetachedCommits(gateway.commits, gateway.index, self.region_name)
+            gateway = replace(gateway, commits=commits)
         return replace(
-            self._base()._make_gateway(process, devices),
+            gateway,
             offloading_index=SimpleNamespace(
                 is_needed=lambda: False, read=index.read, snapshot=index.snapshot
             ),
@@ -81,6 +108,25 @@ class SingleServer(_RegionServer, World):
             region, scheduler.seed, scheduler.trace, region.settings, prefix, scheduler
         )
         self.stream_backlog_bytes_max = self.random.choice(_BACKLOG_BYTES_MAX)
+        self._guarded_clock = None
+
+    def _prepare_devices(self, process):
+        super()._prepare_devices(process)
+        self._guarded_clock = GuardedClock(self.machine.clock)
+        start_guard(self._guarded_clock, trusted_time_file(self.directory(process)))
+
+    def _timestamp_clock(self):
+        return self._guarded_clock
+
+    def _job_ports(self, process):
+        """Also starts the clock watch, as `rucket.daemon.maintenance` does."""
+        ports, clock = super()._job_ports(process), self._guarded_clock
+        context, resources = ports.context, ports.resources
+        regions = list(resources.connect_regions().values())
+        watch = ClockWatch(clock, context, regions, resources.create_tasks(1), lambda: None)
+        file = trusted_time_file(resources.directory)
+        context.tasks.spawn_essential(watch.run(file), "clock-watch")
+        return replace(ports, guarded_clock=clock)
 
 
 class _ClusterNode(_RegionServer, Node):

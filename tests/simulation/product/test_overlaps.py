@@ -11,7 +11,7 @@ from tests.simulation.product.plan import Feature, Plan
 
 
 def test_seeds_switch_on_every_pair_of_features():
-    plans = map(Plan.of, range(300))
+    plans = map(Plan.of, range(500))
     pairs = {pair for plan in plans for pair in combinations(sorted(plan.features), 2)}
     assert pairs == set(ALL_PAIRS)
 

@@ -9,7 +9,16 @@ from tests.simulation.product.run import ProductFailedError, run_seed
 from tests.simulation.product.sabotage import PLANTED_BUGS
 from tests.simulation.product.scenarios import SCENARIOS, run_scenario
 
-_QUICK_SCENARIOS = ("renames_during_key_rotation", "rule_removed_while_home_is_down")
+_QUICK_SCENARIOS = (
+    "renames_during_key_rotation",
+    "rule_removed_while_home_is_down",
+    "removed_region_is_erased",
+    "governance_retention_after_a_compliance_retention",
+    "lock_enabled_during_a_partition",
+    "home_region_is_full",
+    "comparison_after_a_device_loss",
+    "old_snapshot_returns",
+)
 _SEEDS_FOR_BUGS = range(12)
 
 

@@ -6,8 +6,22 @@ import random
 import re
 
 from tests.simulation.product import claims
+from tests.simulation.product.access import AccessClient
+from tests.simulation.product.lock_clients import LockClient
 from tests.simulation.product.model import SKEW_S, Request, Rules, WrongResponseError
-from tests.simulation.product.plan import MIXED, PLAIN, REPLICA, VERSIONED, Feature
+from tests.simulation.product.plan import (
+    ARCHIVE,
+    IMPORTED,
+    LOCKABLE,
+    LOCKED,
+    LOGS,
+    MIXED,
+    PLAIN,
+    REPLICA,
+    SHARED,
+    VERSIONED,
+    Feature,
+)
 from tests.simulation.s3_client import WRITE_ID_HEADER
 
 SLOW_SIZE_BYTES = 300_000
@@ -31,6 +45,14 @@ _NOTIFICATION = (
     "<NotificationConfiguration><QueueConfiguration><Queue>arn:minio:sqs::hook:webhook</Queue>"
     "<Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>"
 )
+_FEATURE_BUCKETS = {
+    Feature.BUCKET_REPLICATION: [REPLICA],
+    Feature.OBJECT_LOCK: [LOCKED, LOCKABLE],
+    Feature.IMPORT: [IMPORTED],
+    Feature.IAM: [SHARED],
+    Feature.FULL_DISK: [LOGS],
+}
+"""The buckets to which clients send no ordinary requests."""
 
 
 def _versioning(status):
@@ -74,13 +96,21 @@ class Workload:
         self._buckets = [PLAIN]
         if Feature.VERSIONING in self._features:
             self._buckets += [VERSIONED, VERSIONED, MIXED]
+        if Feature.MOVES in self._features:
+            self._buckets.append(ARCHIVE)
+        self.locks = LockClient(deployment, self)
+        self.access = AccessClient(deployment)
 
     async def create_buckets(self, region):
         """Creates and configures the buckets. The region becomes their home region."""
         for bucket in dict.fromkeys(self._buckets):
             await self._create_bucket(region, bucket)
+        for feature, buckets in _FEATURE_BUCKETS.items():
+            for bucket in buckets if feature in self._features else ():
+                await self._create_bucket(region, bucket)
+        if Feature.IAM in self._features:
+            await self.access.create_users(region)
         if Feature.BUCKET_REPLICATION in self._features:
-            await self._create_bucket(region, REPLICA)
             await region.require("PUT", f"/{VERSIONED}?replication=", _REPLICATION)
         if Feature.NOTIFICATIONS in self._features:
             await region.require("PUT", f"/{PLAIN}?notification=", _NOTIFICATION)
@@ -90,16 +120,21 @@ class Workload:
         await region.require("PUT", f"/_geo/buckets/{PLAIN}", '{"consistency": "Global"}')
 
     async def _create_bucket(self, region, bucket):
-        await region.require("PUT", f"/{bucket}")
-        if bucket != PLAIN:
+        has_lock = bucket in {LOCKED, IMPORTED}
+        headers = {"x-amz-bucket-object-lock-enabled": "true"} if has_lock else {}
+        await region.require("PUT", f"/{bucket}", b"", headers)
+        if bucket in {VERSIONED, MIXED, REPLICA, LOCKABLE}:
             await region.require("PUT", f"/{bucket}?versioning=", _versioning("Enabled"))
 
     # --- single requests
 
-    async def _send(self, region, request, *arguments):
+    async def send(self, region, request, *arguments):
+        """Sends a request, and reports it and its outcome to the model."""
         self._model.sent(request)
         response = await region.send(*arguments)
         if response is None or (response.status == 200 and b"<Error>" in response.body):
+            return False
+        if response.status >= 400 and b"object was copied" in response.body:
             return False
         if response.status >= 400:
             self._model.refused(request)
@@ -118,7 +153,8 @@ class Workload:
             self._note(Feature.VERSIONING)
         return True
 
-    def _new_write(self, region, path, size_bytes):
+    def new_write(self, region, path, size_bytes):
+        """Returns the request and the data of a write that has not been sent yet."""
         bodies = self._deployment.bodies
         write_id = f"write-{len(bodies)}"
         bodies[write_id] = random.Random(write_id).randbytes(size_bytes)
@@ -126,27 +162,33 @@ class Workload:
 
     async def put(self, region, path, size_bytes=_SIZES_BYTES[-1]):
         """Sends PutObject."""
-        request, body = self._new_write(region, path, size_bytes)
+        request, body = self.new_write(region, path, size_bytes)
         headers = {WRITE_ID_HEADER: request.write_id}
-        return await self._send(region, request, "PUT", path, body, headers)
+        return await self.send(region, request, "PUT", path, body, headers)
 
     async def delete(self, region, path, version_id=""):
         """Sends DeleteObject."""
         request = Request(region.contents, path, version_id=version_id)
         target = f"{path}?versionId={version_id}" if version_id else path
-        return await self._send(region, request, "DELETE", target)
+        return await self.send(region, request, "DELETE", target)
 
     async def rename(self, region, source, path):
         """Sends RenameObject."""
         request = Request(region.contents, path, source=source)
         headers = {"x-amz-rename-source": source}
-        return await self._send(region, request, "PUT", f"{path}?renameObject=", b"", headers)
+        return await self.send(region, request, "PUT", f"{path}?renameObject=", b"", headers)
+
+    async def move(self, region, source, path):
+        """Sends the request with which the console moves an object."""
+        request = Request(region.contents, path, source=source)
+        headers = {"x-amz-copy-source": source}
+        return await self.send(region, request, "POST", f"{path}?x-rucket-move=", b"", headers)
 
     async def set_rules(self, region, bucket, rules):
         """Replaces or deletes the lifecycle configuration."""
         request = Request(region.contents, f"/{bucket}", rules=rules)
         method, body = ("DELETE", "") if rules == Rules() else ("PUT", _lifecycle(rules))
-        return await self._send(region, request, method, f"/{bucket}?lifecycle=", body)
+        return await self.send(region, request, method, f"/{bucket}?lifecycle=", body)
 
     async def use_temporary_bucket(self, region, size_bytes=_SIZES_BYTES[-1]):
         """Creates a bucket with one large object, and then deletes the object and the bucket."""
@@ -161,27 +203,33 @@ class Workload:
 
     # --- random requests
 
-    def clients(self):
-        """Returns the coroutines of the clients. They end after the duration of the plan."""
+    def clients(self, duration_s, region=None):
+        """Returns the coroutines of the clients, which use one region or all regions."""
         actions = [self._put_any] * 5 + [self._delete_any, self._read_any] * 2
         for feature, more in {
             Feature.VERSIONING: [self._delete_version, self._delete_version, self._set_versioning],
             Feature.RENAME: [self._rename_any] * 3,
+            Feature.MOVES: [self._move_any] * 2,
             Feature.MULTIPART: [self._upload_in_parts],
             Feature.QUOTAS: [self._set_quota],
             Feature.BUCKET_DELETION: [self.use_temporary_bucket],
         }.items():
             actions += more if feature in self._features else []
-        clients = [self._repeat(actions), self._repeat(actions)]
+        clients = [actions, actions]
         if self._features & {Feature.EXPIRATION, Feature.TRANSITION}:
-            clients.append(self._repeat([self._change_rules]))
-        return clients
+            clients.append([self._change_rules])
+        if Feature.OBJECT_LOCK in self._features:
+            clients += [[self.locks.act]] * 2
+        if Feature.IAM in self._features:
+            clients.append([self.access.act])
+        return [self._repeat(each, duration_s, region) for each in clients]
 
-    async def _repeat(self, actions):
+    async def _repeat(self, actions, duration_s, only_region):
         deployment = self._deployment
-        end_s = deployment.now_s() + deployment.plan.duration_s
+        end_s = deployment.now_s() + duration_s
         while deployment.now_s() < end_s:
-            if regions := [each for each in deployment.regions.values() if each.accepts_clients]:
+            candidates = [only_region] if only_region else deployment.regions.values()
+            if regions := [each for each in candidates if each.accepts_clients]:
                 region = self._random.choice(regions)
                 region.client_count += 1
                 await self._random.choice(actions)(region)
@@ -216,6 +264,12 @@ class Workload:
             if await self.rename(region, version.path, path):
                 self._note(Feature.RENAME)
 
+    async def _move_any(self, region):
+        if version := self._any_version(region, (PLAIN,)):
+            path = f"/{ARCHIVE}/moved-{self._random.getrandbits(32)}"
+            if await self.move(region, version.path, path):
+                self._note(Feature.MOVES)
+
     async def _read_any(self, region):
         version = self._any_version(region, self._buckets)
         if version and version.write_id:
@@ -223,7 +277,7 @@ class Workload:
 
     async def _upload_in_parts(self, region):
         path = self._any_path()
-        request, body = self._new_write(region, path, self._random.choice(_SIZES_BYTES))
+        request, body = self.new_write(region, path, self._random.choice(_SIZES_BYTES))
         headers = {WRITE_ID_HEADER: request.write_id}
         created = await region.send("POST", f"{path}?uploads=", b"", headers)
         if not created or created.status != 200:
@@ -238,7 +292,7 @@ class Workload:
             await self._deployment.sleep(self._random.random())
         parts = f"<Part><PartNumber>1</PartNumber><ETag>{part.headers['etag']}</ETag></Part>"
         document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"
-        await self._send(region, request, "POST", target, document)
+        await self.send(region, request, "POST", target, document)
 
     async def _set_versioning(self, region):
         status = self._random.choice(("Enabled", "Suspended", "Suspended"))
@@ -256,5 +310,6 @@ class Workload:
             transition_days=Feature.TRANSITION in self._features and choose((0, 1, 1)),
             removes_markers=expires and choose((False, True)),
         )
-        await self.set_rules(region, choose(self._buckets), rules)
+        buckets = self._buckets + [LOCKED] * (Feature.OBJECT_LOCK in self._features)
+        await self.set_rules(region, choose(buckets), rules)
         await self._deployment.sleep(2 * SKEW_S)

@@ -1,0 +1,147 @@
+"""Regions that return with old state, and removed regions that keep running."""
+
+from __future__ import annotations
+
+import copy
+from functools import partial
+
+from tests.simulation.product import faults, liveness, procedures
+from tests.simulation.product.plan import PLAIN
+from tests.simulation.product.region import Region
+from tests.simulator.machine import SimulatedMachine
+
+_PURGE_WAIT_S = 20.0
+
+
+class DiskSnapshot:
+    """A crash-consistent copy of a single server's disks and settings."""
+
+    def __init__(self, deployment, region):
+        (server,) = region.nodes
+        self._deployment = deployment
+        self._machine = SimulatedMachine(deployment.scheduler, f"{server.prefix}snapshot")
+        server.machine.copy_onto(self._machine)
+        self._settings, self._keys = server.changed_settings, list(region.keys)
+        self._witness = copy.deepcopy(server.witness)
+        self._lost_blobs = set(region.lost_blobs)
+
+    async def restore(self, destroyed):
+        """Returns a region that has started from the snapshot."""
+        region = Region(self._deployment, destroyed.name, destroyed.others, 1, keys=self._keys)
+        (server,) = region.nodes
+        self._machine.copy_onto(server.machine)
+        server.configure(self._settings)
+        server.witness = self._witness
+        server.window.may_be_lost = region.lost_blobs = self._lost_blobs
+        region.contents.inherit(server.machine.index_file)
+        region.start(has_data=True)
+        return region
+
+
+class Backup:
+    """A scheduled backup of a region."""
+
+    def __init__(self, deployment, backup):
+        self._deployment = deployment
+        self._backup = backup
+
+    async def restore(self, destroyed):
+        """Returns a region that was restored and used without ``[geo]``, and now has peers."""
+        deployment, name = self._deployment, destroyed.name
+        region = Region(deployment, name, (), 1, keys=destroyed.keys)
+        region.start()
+        target = destroyed.outside.backups
+        restore = partial(procedures.restore, deployment, region.nodes[0], target, self._backup)
+        await deployment.until(restore, f"the restore of {name}")
+        region.contents.inherit(region.nodes[0].machine.index_file)
+        if deployment.random.random() < 0.5:
+            await deployment.gather(deployment.workload.clients(1.0, region))
+        region.others, region.has_geo = destroyed.others, True
+        await region.reconfigure({})
+        return region
+
+
+async def take_snapshot(deployment, region):
+    """Returns a `DiskSnapshot`, or a `Backup` for a cluster."""
+    if region.cluster:
+        return await take_backup(deployment, region)
+    return DiskSnapshot(deployment, region)
+
+
+async def take_backup(deployment, region):
+    """Returns a `Backup`."""
+    return Backup(deployment, await procedures.scheduled_backup(deployment, region, 1))
+
+
+async def replace_region(deployment, region, old_state):
+    """Destroys a region, and returns its replacement, which has the old state."""
+    procedures.destroy(deployment, region)
+    deployment.has_old_state = True
+    returned = await old_state.restore(region)
+    deployment.regions[region.name] = deployment.ways.regions[region.name] = returned
+    deployment.log(f"{region.name} returns with {sorted(returned.contents.inherited)}")
+    return returned
+
+
+async def until_purged(deployment, region):
+    """Returns whether the peers of a region purge all of their present tombstones in time."""
+    await deployment.sleep(1.0)
+    tombstones = {peer: peer.contents.tombstones() for peer in deployment.peers_of(region)}
+    await liveness.verify(deployment, region)
+    return await deployment.holds_within(
+        lambda: (
+            not any(
+                rows & peer.contents.tombstones()
+                for peer, rows in tombstones.items()
+                if not peer.is_destroyed
+            )
+        ),
+        _PURGE_WAIT_S,
+    )
+
+
+async def _return_with(take, deployment, region):
+    workload, source = deployment.workload, deployment.random
+    bucket = f"retired-{region.name}"
+    await region.require("PUT", f"/{bucket}")
+    await workload.put(region, f"/{bucket}/key", 100)
+    old_state = await take(deployment, region)
+    await deployment.sleep(source.uniform(0.5, 3.0))
+    await workload.delete(region, f"/{bucket}/key")
+    await region.send("DELETE", f"/{bucket}")
+    if source.random() < 0.6:
+        await until_purged(deployment, region)
+    returned = await replace_region(deployment, region, old_state)
+    # Clients use the region before it has caught up.
+    partitions = [faults.partition(deployment, returned)] if source.random() < 0.5 else []
+    await deployment.gather([*partitions, *workload.clients(2.0, returned)])
+
+
+return_from_snapshot = partial(_return_with, take_snapshot)
+return_from_backup = partial(_return_with, take_backup)
+
+
+async def run_removed_region(deployment, region):
+    """Removes a region as the manual describes. Its owner then starts it again to erase it.
+
+    The model does not learn about the owner's requests, so it objects if they have any effect.
+    """
+    await procedures.until_removable(deployment, region)
+    deployment.log(f"{region.name} is removed")
+    region.contents.detach()
+    region.is_destroyed = True
+    for task in region.procedures:
+        task.cancel()
+    for node in region.nodes:
+        node.halt()
+    await procedures.unlist(deployment, region)
+    for node in region.nodes:
+        node.resume()
+    await deployment.sleep(1.0)
+    await deployment.gather(
+        region.send("DELETE", f"{version.path}?versionId={version.version_id}")
+        for version in sorted(region.contents.versions)
+    )
+    await region.send("PUT", f"/{PLAIN}/from-a-removed-region", b"data")
+    await deployment.sleep(3.0)
+    region.destroy()

@@ -44,7 +44,7 @@ from rucket.state.grants.held_grants import (
     reported_progress,
 )
 from rucket.state.rows import BUCKET, Codec, find_bucket
-from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -130,7 +130,9 @@ def _bucket_grant(name: str, replaced: bytes, snapshot: Snapshot) -> HeldGrant:
         if before.configurations.get(each) != state.bucket.configurations.get(each)
     }
     # Deleting and recreating a bucket removes its documents without changing their timestamps.
-    timestamps = {max(state.changed.get(each, 0), state.hlc) for each in documents}
+    # The bucket's own timestamp may come from this merge, and then no region would claim the grant.
+    removed_hlc = removed_hlc_of(state, state.bucket)
+    timestamps = {max(state.changed.get(each, 0), removed_hlc) for each in documents}
     return HeldGrant(_awaiting(timestamps), name, documents)
 
 

@@ -61,6 +61,9 @@ def changed_settings(index: IndexReader, since_hlc: int) -> Iterator[list[Change
             for state in states
             if state is not None and max(state.changed.values(), default=0) > since_hlc
         ]
+    # A deleted or recreated bucket may have been restricted before its deletion.
+    for page in _registers(index, RegisterKind.BUCKET):
+        yield [BucketChange(name) for name, register in page if register.hlc > since_hlc]
 
 
 def changed_versions(index: IndexReader, since_hlc: int) -> Iterator[list[Change]]:

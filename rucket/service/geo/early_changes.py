@@ -39,12 +39,14 @@ from rucket.state.grants.effects import (
     Effect,
     revokes,
 )
+from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting
 from rucket.state.object_lock import COMPLIANCE
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.recreated_buckets import is_revocation
 from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_bucket
+from rucket.state.rules.bucket_merging import bucket_state
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -65,7 +67,7 @@ async def receive_early_changes(
     cleared = frozenset(batch.order.cleared if is_reliable else ())
 
     def select(snapshot: Snapshot) -> tuple[Batch, list[int]]:
-        states = [each if _is_mergeable(snapshot, each) else None for each in batch.buckets]
+        states = [_mergeable_part(snapshot, each) for each in batch.buckets]
         changes = [
             _stored_part(snapshot, batch.buckets[each.bucket], each, cleared)
             if isinstance(each, SentVersion)
@@ -81,10 +83,29 @@ async def receive_early_changes(
     return BatchResponse(tuple(ordered), response.ahead_ms)
 
 
-def _is_mergeable(snapshot: Snapshot, state: BucketState) -> bool:
-    """Returns False if a bucket was deleted, which must follow the deletions of its objects."""
+def _mergeable_part(snapshot: Snapshot, state: BucketState) -> BucketState | None:
+    """Leaves out the deletion of a bucket, which must follow the deletions of its objects.
+
+    The local bucket is served until then, so it still takes the latest access settings.
+    """
     known = recorded_changes(snapshot, RegisterKind.REMOVAL, state.name)
-    return all(hlc <= known.get(owner, 0) for owner, hlc in state.removed.items())
+    if all(hlc <= known.get(owner, 0) for owner, hlc in state.removed.items()):
+        return state
+    local = bucket_state(snapshot, state.name)
+    if local is None or (bucket := local.bucket) is None:
+        return None
+    documents, changed = dict(bucket.configurations), dict(local.changed)
+    for setting in settings_in(state):
+        owner_id, _, name = setting.key.name.rpartition("/")
+        if owner_id == bucket.owner_id and setting.hlc > changed.get(name, local.hlc):
+            changed[name] = setting.hlc
+            documents.pop(name, None)
+            if setting.value is not None:
+                documents[name] = LAST_ACCESS_SETTING.codec.decode(setting.value)
+    if changed == local.changed:
+        return None
+    bucket = msgspec.structs.replace(bucket, configurations=documents)
+    return msgspec.structs.replace(local, bucket=bucket, changed=changed)
 
 
 def _stored_part(

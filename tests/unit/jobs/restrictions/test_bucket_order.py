@@ -388,3 +388,56 @@ async def test_idle_lanes_commit_nothing(sites):
     for each in links * 3:
         await each.run_lane(10)
     assert [applied_position(each.site.index) for each in (eu, us)] == before
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+@pytest.mark.parametrize("is_log_lost", [False, True])
+async def test_a_revocation_overtakes_objects_after_its_bucket_is_deleted(
+    sites, is_recreated, is_log_lost
+):
+    eu, us, link = await pair(sites)
+    await eu.configure(POLICY, public(""))
+    await deliver_all(eu, us)
+    await eu.configure(POLICY, None)
+    await eu.delete("secret")
+    await eu.commit(DeleteBucket, "bucket")
+    if is_recreated:
+        await eu.create()
+    if is_log_lost:
+        link.truncate_log()
+
+    await link.run_lane()
+
+    assert us.version("secret")
+    assert not us.allows("secret")
+
+
+async def test_the_policy_of_a_recreated_bucket_exposes_no_object_of_the_old_bucket(sites):
+    eu, us, link = await pair(sites)
+    await eu.delete("secret")
+    await eu.commit(DeleteBucket, "bucket")
+    await eu.create()
+    await eu.configure(POLICY, public(""))
+
+    await link.run_lane()
+    assert not us.allows("secret")
+
+    await link.deliver()
+    assert us.allows("other")
+    assert bucket_state(us.site.index, "bucket").hlc == bucket_state(eu.site.index, "bucket").hlc
+
+
+@pytest.mark.parametrize("is_lane_first", [False, True])
+async def test_a_grant_on_a_recreated_bucket_does_not_wait_for_a_third_region(sites, is_lane_first):
+    eu, us, _ = await connected(sites, "eu", "us", "ap")
+    await us.put("survivor")
+    await eu.delete("secret")
+    await eu.commit(DeleteBucket, "bucket")
+    await eu.create()
+    await eu.configure(POLICY, public(""))
+
+    if is_lane_first:
+        await eu.links["us"].run_lane()
+    await eu.links["us"].deliver()
+
+    assert us.allows("survivor")

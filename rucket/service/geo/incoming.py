@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.encryption import SSE_S3, decode_encryption_record
+from rucket.model.encryption import SSE_S3, decode_encryption_record, streams_of
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import REVIVAL_VERSION
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
@@ -44,7 +44,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.admission import admit_changes
 from rucket.service.geo.early_changes import receive_early_changes
-from rucket.service.geo.received_data import store_received
+from rucket.service.geo.received_data import store_received, store_streams
 from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
@@ -454,6 +454,8 @@ class IncomingChanges:
         """Stores received data according to this region's own storage and encryption settings."""
         context = self._context
         metadata, sealer = self.with_local_key(sent), None
+        if metadata.encryption is not None and len(streams_of(metadata)) > 1:
+            return metadata, await store_streams(context, data, metadata)
         if metadata.encryption is None and context.encryption.is_enabled:
             record, sealer = context.encryption.new_object(context.random)
             metadata = msgspec.structs.replace(metadata, encryption=record)

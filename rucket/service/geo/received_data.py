@@ -5,12 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, ingest
+from rucket.model.encryption import decode_encryption_record, stream_size_bytes, streams_of
+from rucket.model.errors import RegionRejectedError
+from rucket.model.records import Content
+from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, discard, ingest
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.records import Content
+    from rucket.model.records import Extent, ObjectMetadata
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.chunks import StreamSealer
     from rucket.service.s3.ingest import Digest, Hasher
@@ -26,6 +29,32 @@ async def store_received(
         )
     stored = await ingest(context, _Data(data), storage_class, may_be_inline=False, sealer=sealer)
     return stored.content
+
+
+async def store_streams(context: ServiceContext, data: bytes, metadata: ObjectMetadata) -> Content:
+    """Stores the ciphertext of a multipart version with a blob for each stream, as readers require.
+
+    Raises:
+        RegionRejectedError: The data does not have the size of the streams.
+    """
+    assert metadata.encryption is not None, "only encrypted versions have streams"
+    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
+    sizes = [stream_size_bytes(each.size_bytes, chunk_size_bytes) for each in streams_of(metadata)]
+    if sum(sizes) != len(data):
+        raise RegionRejectedError(
+            f"an encrypted object arrived with {len(data)} bytes instead of {sum(sizes)}. Run "
+            "`rucket geo verify --data` in the sending region"
+        )
+    extents: list[Extent] = []
+    start = 0
+    try:
+        for size_bytes in sizes:
+            stream, start = data[start : start + size_bytes], start + size_bytes
+            extents += (await store_received(context, stream, metadata.storage_class, None)).extents
+    except Exception:
+        await discard(context, Content(extents=tuple(extents)))
+        raise
+    return Content(extents=tuple(extents))
 
 
 class _Data:

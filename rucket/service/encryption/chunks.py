@@ -121,7 +121,7 @@ def reseal(data_key: DataKey, stream: Stream, offset: int, plain: Buffer) -> mem
     """Reproduces the chunks that begin at `offset` in an existing encrypted stream.
 
     The nonces are those of the original chunks, so `plain` must be the original plaintext. The
-    caller must discard the result if the plaintext turns out to be different.
+    caller must verify this first, because two ciphertexts with one nonce break AES-GCM.
     """
     cipher, chunk_size_bytes = _StreamCipher(data_key, stream.stream_id), data_key.chunk_size_bytes
     step, last = chunk_size_bytes - TAG_SIZE_BYTES, chunk_count(stream.size_bytes, chunk_size_bytes)

@@ -24,7 +24,7 @@ from rucket.service.geo.comparison.reports import VerifyRequest, request_compari
 from rucket.service.geo.refetch import fetching, notes
 from rucket.service.geo.refetch.digests import VersionDigests
 from rucket.service.geo.refetch.serving import serve_data
-from rucket.service.geo.refetch.stored_versions import identity_of
+from rucket.service.geo.refetch.stored_versions import StoredVersion, identity_of
 from rucket.service.suspect_blobs import STREAM
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.job_controls import pause_job
@@ -339,3 +339,54 @@ def test_the_stored_checksum_is_checked_across_pieces_and_parts(is_composite):
         for start in range(0, len(data), 30_000):
             digests.update(data[start : start + 30_000])
         assert digests.mismatch() == mismatch
+
+
+def _record_writes(monkeypatch):
+    """Returns the list of all ranges that any refetch encrypts for a new blob."""
+    written, to_stored = [], StoredVersion.to_stored
+
+    def record(version, piece, data):
+        written.append(bytes(stored := to_stored(version, piece, data)))
+        return stored
+
+    monkeypatch.setattr(StoredVersion, "to_stored", record)
+    return written
+
+
+@pytest.mark.parametrize("turns_wrong", [False, True])
+async def test_wrong_data_is_never_encrypted_with_the_original_nonces(monkeypatch, turns_wrong):
+    written = _record_writes(monkeypatch)
+    async with regions_with_bucket(encrypted=("us",)) as (deployment, eu, us):
+        await _share(eu)
+        original, compare = us.blobs.blobs.pop(us.blob_ids("key")[0]), eu.compare
+
+        async def falsify_afterwards(request):
+            reply = await compare(request)
+            if isinstance(request.query, DataRead):
+                eu.compare = compare
+                eu.falsify("key")
+            return reply
+
+        if turns_wrong:
+            monkeypatch.setattr(fetching, "UNCOMMITTED_S_MAX", 0.0)
+            monkeypatch.setattr(fetching, "_CACHE_SIZE_BYTES_MAX", 0)
+            eu.compare = falsify_afterwards
+        else:
+            eu.falsify("key")
+        await us.report("key")
+        await deployment.run()
+        assert (us.lost["us"], len(written)) == (1, 0)
+
+        eu.falsify("key")
+        await deployment.run(40)
+        assert await us.download("key") == DATA
+        assert written == [original]
+
+
+async def test_small_encrypted_data_is_transferred_only_once():
+    async with regions_with_bucket(encrypted=("us",)) as (_, eu, us):
+        await _share(eu)
+        us.lose("key")
+
+        assert (await us.verify()).result == "equal"
+        assert eu.served_bytes == len(DATA)

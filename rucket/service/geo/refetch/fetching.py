@@ -8,6 +8,9 @@
 A damaged blob stays referenced until its replacement is verified and durable, and its intact pieces
 are reused. `MoveExtent` applies only if the row still has the extent, so a concurrent overwrite or
 deletion wins. The metadata of the version never changes, and Object Lock is not involved.
+
+SSE-S3 data is encrypted with its original key and nonces. Encrypting other plaintext in that way
+would break AES-GCM, so such data is always verified first, and stored in a second pass.
 """
 
 from __future__ import annotations
@@ -50,14 +53,19 @@ if TYPE_CHECKING:
     from rucket.service.geo.refetch.notes import LostVersion
     from rucket.service.geo.refetch.sources import DataSources
     from rucket.service.geo.refetch.stored_versions import Piece
+    from rucket.service.reading import ByteSpan
 
 UNCOMMITTED_S_MAX: Final = 30 * 60.0
 """How long new blobs may wait for the verification of the whole version.
 
 Older blobs could be removed as orphans. A slower transfer therefore only verifies the data. A
-second transfer then commits one extent at a time, each checked against a hash from the first.
+second transfer then commits one extent at a time, and checks each piece against the first.
 """
 
+_CACHE_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""How much SSE-S3 data a transfer keeps in memory, so that the second pass needs no request."""
+
+_HASH_SIZE_BYTES: Final = 16
 _COPIES_MAX: Final = 10_000
 _ROUNDS_MAX: Final = 4
 
@@ -148,8 +156,8 @@ class VersionFetcher:
         try:
             for extent, pieces in groupby(version.pieces(), attrgetter("extent")):
                 is_new = extent in wanted and extent not in hashes
-                is_in_time = context.clock.monotonic_s() < deadline_s
-                digest = await transfer.copy(pieces, digests, stores=is_new and is_in_time)
+                may_store = not version.is_resealed and context.clock.monotonic_s() < deadline_s
+                digest = await transfer.copy(pieces, digests, stores=is_new and may_store)
                 if is_new:
                     hashes[extent] = digest
             if mismatch := digests.mismatch():
@@ -160,8 +168,8 @@ class VersionFetcher:
             for extent, pieces in groupby(version.pieces(), attrgetter("extent")):
                 if (expected := hashes.pop(extent, None)) is None:
                     continue
-                if extent not in transfer.copies and await transfer.copy(pieces) != expected:
-                    raise DataUnavailableError("the data changed between two transfers")
+                if extent not in transfer.copies:
+                    await transfer.copy(pieces, expected=expected)
                 await self._commit(transfer.lost, extent, transfer.copies[extent], is_shared=False)
         finally:
             context.tasks.spawn(transfer.discard(), "discard refetched blobs")
@@ -214,25 +222,38 @@ class _Transfer:
         self._context = context
         self._sources = sources
         self._order = list(order)
+        self._cache: dict[ByteSpan, bytes] = {}
+        self._cacheable_bytes = _CACHE_SIZE_BYTES_MAX if version.is_resealed else 0
         self._writer: BlobWriter | None = None
         self._finished: BlobId | None = None
         self._work: BlockingWork[object] | None = None
 
     async def copy(
-        self, pieces: Iterable[Piece], digests: VersionDigests | None = None, *, stores: bool = True
+        self,
+        pieces: Iterable[Piece],
+        digests: VersionDigests | None = None,
+        *,
+        stores: bool = True,
+        expected: bytes | None = None,
     ) -> bytes:
-        """Obtains an extent, optionally writes it to a new blob, and returns its hash.
+        """Obtains an extent, optionally writes it to a new blob, and returns its pieces' hashes.
 
         If the pieces repeat the extent, only the first occurrence is written and hashed.
+
+        Args:
+            expected: The result of an earlier call. A piece that differs is never written.
         """
-        context, hasher, is_first = self._context, hashlib.sha256(), True
+        context, hashes, is_first = self._context, bytearray(), True
         begun_hlc = applied_hlc(context)
 
         def consume(piece: Piece, data: bytes) -> None:
             if digests is not None:
                 digests.update(data)
             if is_first:
-                hasher.update(data)
+                digest = hashlib.sha256(data).digest()[:_HASH_SIZE_BYTES]
+                if expected is not None and not expected.startswith(digest, len(hashes)):
+                    raise DataUnavailableError("the data changed between two transfers")
+                hashes.extend(digest)
                 if stores:
                     self._write(piece, self.version.to_stored(piece, data))
 
@@ -243,11 +264,13 @@ class _Transfer:
                 context.new_blobs.add(self._finished, begun_hlc)
                 self.copies[piece.extent] = Extent(self._finished, piece.extent.size_bytes)
                 self._finished = None
-        return hasher.digest()
+        return bytes(hashes)
 
     async def _obtain(self, piece: Piece) -> bytes:
         if not piece.common.size_bytes:
             return b""
+        if (cached := self._cache.get(piece.common)) is not None:
+            return cached
         if self.trusts_local:
             try:
                 return await self._context.tasks.run_blocking(self.version.read, piece)
@@ -259,6 +282,9 @@ class _Transfer:
         name, data = await self._sources.read(request, self._order)
         self._order.sort(key=lambda each: each != name)
         self.used.add(name)
+        if len(data) <= self._cacheable_bytes:
+            self._cacheable_bytes -= len(data)
+            self._cache[piece.common] = data
         return data
 
     def _write(self, piece: Piece, data: Buffer) -> None:

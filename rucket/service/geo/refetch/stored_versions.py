@@ -97,6 +97,11 @@ class StoredVersion:
         self._blobs: Blobs = context.blobs
         self._key = context.encryption.sse_s3_data_key(metadata.encryption)
 
+    @property
+    def is_resealed(self) -> bool:
+        """Whether `to_stored` encrypts, in which case it must receive only verified data."""
+        return self._key is not None
+
     def pieces(self) -> Iterator[Piece]:
         """Yields the pieces of all extents in order."""
         streams = iter(() if self._key is None else streams_of(self.metadata))

@@ -14,8 +14,8 @@ from rucket.jobs.runner import StepResult
 from rucket.model.region_messages import SentVersion
 from rucket.service.admin import master_keys
 from rucket.service.geo import outgoing, send_order, sending
-from rucket.service.geo.admission import Admission
 from rucket.service.geo.catch_up import CatchUp, Confirmation
+from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.identity import user_administration
 from rucket.state.commands import MergeBucket
@@ -103,8 +103,8 @@ def _admit_every_sender(patch):
 
 
 def _ignore_the_horizon(patch):
-    patch(Admission, "is_old", lambda *_: False)
-    patch(Admission, "is_revival", lambda *_: False)
+    patch(HorizonCheck, "is_old", lambda *_: False)
+    patch(HorizonCheck, "is_revival", lambda *_: False)
 
 
 async def _do_nothing(*_):

@@ -39,12 +39,15 @@ class Consent:
     Attributes:
         keeps_data: Whether the file lacks `data: delete`.
         kept_buckets: The buckets that the file declares, but never with `force_destroy`.
+        kept_resources: The resource names of all buckets without `force_destroy`. Regions that do
+            not replicate can have different buckets with the same name.
         has_cloud_volumes: Whether the stack also owns the disks of its hosts.
     """
 
     keeps_data: bool = False
     kept_buckets: frozenset[str] = frozenset()
     has_cloud_volumes: bool = False
+    kept_resources: frozenset[str] = frozenset()
 
 
 def read_consent(stack_file: Path | None) -> Consent:
@@ -69,6 +72,7 @@ def read_consent(stack_file: Path | None) -> Consent:
             keeps_data=topology.get("data") != DataRemoval.DELETE,
             kept_buckets=_kept_buckets(topology),
             has_cloud_volumes="rucket:aws" in config,
+            kept_resources=_kept_resources(topology),
         )
     except (yaml.YAMLError, AttributeError, KeyError, TypeError) as error:
         raise ResourceRefused(
@@ -86,6 +90,15 @@ def _kept_buckets(topology: Any) -> frozenset[str]:
     return frozenset(str(bucket["name"]) for bucket in buckets) - forced
 
 
+def _kept_resources(topology: Any) -> frozenset[str]:
+    return frozenset(
+        f"{region.get('name')}-{bucket['name']}"
+        for region in topology.get("regions") or ()
+        for bucket in region.get("buckets") or ()
+        if bucket.get("force_destroy") is not True
+    )
+
+
 def may_erase(state: Properties) -> bool:
     """Whether the state permits the deletion of a resource to erase data."""
     persistence = (state.get("values") or {}).get("persistence") or {}
@@ -96,14 +109,16 @@ def may_erase(state: Properties) -> bool:
     )
 
 
-def permitted_state(token: str, state: Properties, consent: Consent) -> Properties:
+def permitted_state(
+    token: str, state: Properties, consent: Consent, resource_name: str = ""
+) -> Properties:
     """Return the state with which a resource may be deleted.
 
     Raises:
         ResourceRefused: The deletion would erase volumes that the stack file protects.
     """
     if token == BucketKind.token:
-        is_kept = state["bucket"] in consent.kept_buckets
+        is_kept = state["bucket"] in consent.kept_buckets or resource_name in consent.kept_resources
         return {**state, "force_destroy": False} if is_kept else state
     if not consent.keeps_data or not may_erase(state):
         return state

@@ -281,7 +281,8 @@ class RucketProvider(Provider):
         stack, project = request.urn.removeprefix("urn:pulumi:").split("::")[:2]
         if erasure.may_erase(state):
             consent = erasure.read_consent(current_stack_file(stack))
-            state = erasure.permitted_state(kind.token, state, consent)
+            resource_name = request.urn.rpartition("::")[2]
+            state = erasure.permitted_state(kind.token, state, consent, resource_name)
         delete = partial(_delete, kind, request.resource_id, state)
         if (placement := _placement(kind, state)) is None:
             await asyncio.to_thread(delete)

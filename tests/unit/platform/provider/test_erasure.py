@@ -63,6 +63,22 @@ def test_a_declared_bucket_is_emptied_only_with_force_destroy(permitted, is_forc
     assert permitted("Bucket", topology)["force_destroy"] is is_forced
 
 
+@pytest.mark.parametrize(("region", "is_forced"), [("eu", False), ("us", True)])
+def test_force_destroy_in_one_region_does_not_empty_a_namesake(tmp_path, region, is_forced):
+    regions = [
+        {"name": "eu", "buckets": [{"name": "photos"}]},
+        {"name": "us", "buckets": [{"name": "photos", "force_destroy": True}]},
+    ]
+    file = tmp_path / "Pulumi.prod.yaml"
+    file.write_text(json.dumps({"config": {"rucket:topology": {"regions": regions}}}))
+
+    state = permitted_state(
+        "rucket:platform:Bucket", STATES["Bucket"], read_consent(file), f"{region}-photos"
+    )
+
+    assert state["force_destroy"] is is_forced
+
+
 def test_an_unreadable_topology_permits_no_erasure(permitted):
     with pytest.raises(ResourceRefused, match=r"Pulumi\.prod\.yaml is invalid"):
         permitted("Node", ["data: keep"])

@@ -317,7 +317,8 @@ class ObjectOpener:
         """
         spans: list[BlobSpan] = []
         start = 0
-        for extents, stream in self._extents(content):
+        chunk_size_bytes = self._data_key.chunk_size_bytes
+        for extents, stream in extents_by_stream(self._metadata, content, chunk_size_bytes):
             first, end = max(span.offset, start), min(span.end, start + stream.size_bytes)
             if first < end or not self._metadata.size_bytes:
                 wanted = ByteSpan(first - start, max(0, end - first))
@@ -350,34 +351,38 @@ class ObjectOpener:
             start += extent.size_bytes
         return spans
 
-    def _extents(self, content: Content) -> list[tuple[list[Extent], Stream]]:
-        """Returns the extents of each stream.
 
-        A stream has several extents if it was transferred in pieces, which consist of whole chunks.
-        """
-        metadata = self._metadata
-        chunk_size_bytes = self._data_key.chunk_size_bytes
-        remaining = list(reversed(content.extents))
-        found: list[tuple[list[Extent], Stream]] = []
-        streams = streams_of(metadata)
-        for stream in streams:
-            missing = stream_size_bytes(stream.size_bytes, chunk_size_bytes)
-            extents: list[Extent] = []
-            while missing > 0 and remaining and not remaining[-1].offset:
-                extents.append(remaining.pop())
-                missing -= extents[-1].size_bytes
-                if missing and extents[-1].size_bytes % chunk_size_bytes:
-                    break
-            if missing:
+def extents_by_stream(
+    metadata: ObjectMetadata, content: Content, chunk_size_bytes: int
+) -> list[tuple[list[Extent], Stream]]:
+    """Returns the extents of each stream.
+
+    A stream has several extents if it was transferred in pieces, which consist of whole chunks.
+
+    Raises:
+        CorruptionError: The extents do not match the streams.
+    """
+    remaining = list(reversed(content.extents))
+    found: list[tuple[list[Extent], Stream]] = []
+    streams = streams_of(metadata)
+    for stream in streams:
+        missing = stream_size_bytes(stream.size_bytes, chunk_size_bytes)
+        extents: list[Extent] = []
+        while missing > 0 and remaining and not remaining[-1].offset:
+            extents.append(remaining.pop())
+            missing -= extents[-1].size_bytes
+            if missing and extents[-1].size_bytes % chunk_size_bytes:
                 break
-            found.append((extents, stream))
-        size_bytes = sum(stream.size_bytes for stream in streams)
-        if remaining or len(found) != len(streams) or metadata.size_bytes != size_bytes:
-            raise CorruptionError(
-                "an object's extent list",
-                "the stored data layout does not match the object's encryption metadata",
-            )
-        return found
+        if missing:
+            break
+        found.append((extents, stream))
+    size_bytes = sum(stream.size_bytes for stream in streams)
+    if remaining or len(found) != len(streams) or metadata.size_bytes != size_bytes:
+        raise CorruptionError(
+            "an object's extent list",
+            "the stored data layout does not match the object's encryption metadata",
+        )
+    return found
 
 
 class _ShiftedOpener:

@@ -24,6 +24,7 @@ from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.names import BlobId
 from rucket.model.refetch_messages import READ_SIZE_BYTES_MAX
 from rucket.service.encryption.chunks import StreamOpener, reseal
+from rucket.service.encryption.object_encryption import extents_by_stream
 from rucket.service.geo.refetch.digests import VersionDigests
 from rucket.service.reading import ByteSpan
 
@@ -150,11 +151,14 @@ class StoredVersion:
         def check(piece: Piece) -> None:
             digests.update(self.read(piece))
 
-        if self.content.inline is not None:
-            try:
+        try:
+            if self.content.inline is not None:
                 digests.update(self._inline_bytes(self.content.inline))
-            except CorruptionError as error:
-                return Damage(str(error), frozenset())
+            elif self.metadata.encryption is not None:
+                record = decode_encryption_record(self.metadata.encryption)
+                extents_by_stream(self.metadata, self.content, record.chunk_size_bytes)
+        except CorruptionError as error:
+            return Damage(str(error), frozenset())
         for piece in self.pieces():
             if piece.extent not in unreadable:
                 try:

@@ -282,12 +282,15 @@ class UploadRequest(Record, frozen=True):
             only the region that started a transfer may resume it. Earlier releases leave this field
             empty.
         piece_size_bytes: the piece size that the sender proposes. Earlier releases leave this 0.
+        layout: a hash of the encryption and the extents of the sender's replica. Both can change
+            when the sender loses the version and receives it again. Earlier releases omit the hash.
     """
 
     name: str
     metadata: ObjectMetadata
     sender: str = ""
     piece_size_bytes: int = 0
+    layout: str = ""
 
 
 class UploadState(Record, frozen=True):

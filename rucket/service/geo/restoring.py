@@ -39,7 +39,7 @@ from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.rejoining import JOINED_AS, record_origin
-from rucket.service.geo.sending import pieces_of
+from rucket.service.geo.sending import layout_of, pieces_of
 from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.notifications.set_aside import restore_set_aside
 from rucket.state.cluster_version import cluster_version
@@ -318,7 +318,8 @@ class Restore:
             self._count(sent)
             return
         name = upload_name(sent.metadata)
-        state = await open_upload(context, UploadRequest(name, sent.metadata))
+        layout = layout_of(sent.metadata, version.content)
+        state = await open_upload(context, UploadRequest(name, sent.metadata, layout=layout))
         received = frozenset(state.numbers)
         missing = [
             (number, piece)

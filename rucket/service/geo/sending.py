@@ -5,10 +5,12 @@ The receiver keeps the pieces that have arrived, so an interrupted transfer can 
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from rucket.model.encryption import decode_encryption_record
 from rucket.model.errors import (
     RegionRejectedError,
 )
@@ -57,6 +59,14 @@ def pieces_of(content: Content, size_bytes: int = 0) -> Iterator[Piece]:
             yield Piece(extent.blob_id, extent.offset + start, length)
 
 
+def layout_of(metadata: ObjectMetadata, content: Content) -> str:
+    """Returns a hash that is equal for two replicas of a version only if their pieces are equal."""
+    record = metadata.encryption
+    object_id = b"" if record is None else decode_encryption_record(record).object_id
+    fields = object_id, metadata.streams, [extent.size_bytes for extent in content.extents]
+    return hashlib.blake2b(msgspec.msgpack.encode(fields), digest_size=16).hexdigest()
+
+
 class PieceSender:
     """Schedules the requests of one transfer. This class sends one request at a time."""
 
@@ -97,7 +107,8 @@ async def send_pieces(
     piece_bytes = schedule.piece_size_bytes()
     while piece_bytes * _SMALL_PIECE_COUNT_MAX < metadata.size_bytes:
         piece_bytes *= 2
-    request = UploadRequest(name, metadata, sender, min(piece_bytes, PIECE_SIZE_BYTES))
+    layout = layout_of(metadata, content)
+    request = UploadRequest(name, metadata, sender, min(piece_bytes, PIECE_SIZE_BYTES), layout)
     state = await schedule.request(peer.open_upload, request)
 
     async def send(number: int, piece: Piece) -> None:

@@ -3,7 +3,8 @@
 The pieces are stored as the parts of an upload that belongs to no bucket, so they survive
 connection failures and restarts. The upload's initiator is the sending region, followed by ``/``
 and the piece size if the sender has chosen one. A sender that knows only the fixed size of earlier
-releases therefore never resumes a transfer with other pieces.
+releases therefore never resumes a transfer with other pieces. The ETag of the upload's template
+holds `UploadRequest.layout`, so that pieces of different replicas are never combined.
 """
 
 from __future__ import annotations
@@ -43,7 +44,8 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
     def find_started(snapshot: Snapshot) -> UploadState | None:
         for started in transfers_of(snapshot, name):
             sender, _, started_bytes = started.initiator_id.partition("/")
-            if sender == request.sender and (piece_bytes or not started_bytes):
+            is_same = sender == request.sender and started.template.etag in ("", request.layout)
+            if is_same and (piece_bytes or not started_bytes):
                 parts = all_rows(snapshot, Table.PARTS, started.upload_id)
                 numbers = tuple(part_number_of_row(key) for key, _ in parts)
                 return UploadState(started.upload_id, numbers, int(started_bytes or 0))
@@ -56,7 +58,7 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
         b"",
         0,
         request.metadata.size_bytes,
-        "",
+        request.layout if is_supported else "",
         "",
         storage_class=request.metadata.storage_class,
         encryption=context.encryption.new_record(context.random) if is_sealed else None,

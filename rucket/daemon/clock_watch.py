@@ -50,7 +50,8 @@ _logger = logging.getLogger(__name__)
 
 def trusted_time_file(directory: DataDirectory) -> RunFile[int]:
     """Returns the file with the last trusted time in Unix milliseconds, which is 0 if unknown."""
-    return RunFile(directory.trusted_time, int, 0, directory.disk)
+    # A power failure is a common cause of a wrong clock.
+    return RunFile(directory.trusted_time, int, 0, directory.disk, is_durable=True)
 
 
 def start_guard(clock: GuardedClock, file: RunFile[int]) -> None:

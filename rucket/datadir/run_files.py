@@ -19,7 +19,7 @@ from rucket.model.health import Health
 from rucket.model.records import UNDECODABLE
 from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import Jobs, JobStatus
-from rucket.store.small_documents import read_small_file
+from rucket.store.small_documents import read_small_file, replace_small_file
 
 if TYPE_CHECKING:
     from rucket.cluster.members import Members
@@ -34,9 +34,19 @@ class RunFile(Generic[T]):
 
     Args:
         default: the value to return if the file has not been written.
+        is_durable: whether the value must survive a power failure.
     """
 
-    def __init__(self, path: str, kind: type[T], default: T, disk: Disk | None = None) -> None:
+    def __init__(
+        self,
+        path: str,
+        kind: type[T],
+        default: T,
+        disk: Disk | None = None,
+        *,
+        is_durable: bool = False,
+    ) -> None:
+        self._is_durable = is_durable
         self._disk = disk or OsDisk()
         self._path = path
         self._kind = kind
@@ -44,20 +54,21 @@ class RunFile(Generic[T]):
         self._written = b""
 
     def write(self, value: T) -> None:
-        """Replaces the file if the value has changed. The file need not survive a power failure, so
-        it is not synced. Write errors are ignored.
-        """
+        """Replaces the file if the value has changed. Write errors are ignored."""
         data = msgspec.json.encode(value)
         if data == self._written:
             return
         disk, temporary_path = self._disk, self._path + ".new"
         with suppress(DeviceError, StorageFullError, FileNotFoundError):
             disk.make_directory(posixpath.dirname(self._path))
-            with suppress(FileNotFoundError):
-                disk.remove(temporary_path)
-            with closing(disk.create(temporary_path)) as file:
-                file.write_at(0, [data])
-            disk.rename(temporary_path, self._path)
+            if self._is_durable:
+                replace_small_file(disk, self._path, data)
+            else:
+                with suppress(FileNotFoundError):
+                    disk.remove(temporary_path)
+                with closing(disk.create(temporary_path)) as file:
+                    file.write_at(0, [data])
+                disk.rename(temporary_path, self._path)
             self._written = data
 
     def read(self) -> T:

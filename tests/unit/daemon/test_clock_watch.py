@@ -14,12 +14,14 @@ from rucket.daemon.clock_watch import (
     ClockWatch,
     confirm_by_clients,
     start_guard,
+    trusted_time_file,
 )
 from rucket.datadir.run_files import RunFile
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.runtime.guarded_clock import GuardedClock, Verdict
 from rucket.wire.http.client_time import client_agrees
 from rucket.wire.http.timestamps import format_basic
+from tests.simulator.test_disk import Computer
 from tests.unit.fakes import NOW_MS, Node
 
 YEAR_MS = 365 * 24 * 60 * 60 * 1000
@@ -180,6 +182,17 @@ def test_a_restart_continues_from_the_stored_time(tmp_path, stored, jump_ms):
     clock = GuardedClock(_SystemClock())
     start_guard(clock, RunFile(str(tmp_path / "clock.json"), int, 0))
     assert clock.wall_ms() == NOW_MS - jump_ms
+
+
+def test_the_stored_time_survives_a_power_cut():
+    def file_of(computer):
+        return trusted_time_file(SimpleNamespace(trusted_time="/data/clock", disk=computer.disk))
+
+    for seed in range(10):
+        computer = Computer(seed)
+        file_of(computer).write(NOW_MS)
+        computer.cut_power()
+        assert file_of(computer).read() == NOW_MS
 
 
 @given(st.binary(max_size=40))

@@ -31,13 +31,16 @@ from rucket.model.records import Content, VersionName
 from rucket.model.region_messages import SentVersion
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
+from rucket.service.geo.delivery import TIMEOUT_S
 from rucket.service.geo.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.key_sync import KeySync
+from rucket.service.geo.moves import require_replacements
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.geo.sending import send_pieces
 from rucket.service.notifications.origins import EVENT_ORIGIN
 from rucket.service.s3.ingest import discard
+from rucket.state.changes import RemovalChange
 from rucket.state.commands import (
     AbortMultipartUpload,
     CompleteMultipartUpload,
@@ -163,6 +166,8 @@ class RegionCoordinator(Commits):
         """Build the message that forwards a command. Data that does not fit is transferred
         separately.
         """
+        if isinstance(command, DeleteObject) and command.move is not None:
+            await self._deliver_replacement(home, bucket, command)
         if not isinstance(command, PutObject | CompleteMultipartUpload):
             return ConditionalWrite(bucket.owner_id, encode_command(command))
         content, outgoing = command.content, self.outgoing
@@ -179,6 +184,22 @@ class RegionCoordinator(Commits):
         if isinstance(command, CompleteMultipartUpload):
             command = msgspec.structs.replace(command, parts=())
         return ConditionalWrite(bucket.owner_id, encode_command(command), sent)
+
+    async def _deliver_replacement(
+        self, home: Peer, bucket: BucketInfo, command: DeleteObject
+    ) -> None:
+        """Ensures that the home region has a moved object before it deletes the source."""
+        region, index = self._context.settings.region, self._context.index
+        deletion = RemovalChange(bucket.bucket_id, bucket.name, command.key, move=command.move)
+        delivery = require_replacements(
+            region, index, self.outgoing, home, [deletion], is_decider=True
+        )
+        try:
+            await home.messages.within(TIMEOUT_S, delivery)
+        except TimeoutError as error:
+            raise RegionUnreachableError(
+                f"region {home.name} did not store a moved object in time"
+            ) from error
 
     async def _adopt(
         self, home: Peer, bucket: BucketInfo, command: KeyCommand, outcome: Committed

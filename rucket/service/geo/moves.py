@@ -73,6 +73,8 @@ class MoveOrder:
         region: The name of the local region.
         read: Runs a function on a snapshot of the index.
         skip: Takes over a deletion that `prepare` omits, and retries it later.
+        is_decider: Whether the peer commits the deletions itself. It then fetches the sources
+            that it lacks, and must be able to pass the replacements on to other regions.
     """
 
     def __init__(
@@ -83,6 +85,8 @@ class MoveOrder:
         outgoing: OutgoingChanges,
         peer: PeerRegion,
         skip: Callable[[PendingVersion], None] = lambda _: None,
+        *,
+        is_decider: bool = False,
     ) -> None:
         self._region = region
         self._tasks = tasks
@@ -90,6 +94,7 @@ class MoveOrder:
         self._outgoing = outgoing
         self._peer = peer
         self._skip = skip
+        self._is_decider = is_decider
 
     async def prepare(
         self, changes: Sequence[Change], *, is_scan: bool = False
@@ -141,6 +146,8 @@ class MoveOrder:
 
     async def _held_sources(self, deletions: Sequence[DependentDeletion]) -> set[Place]:
         """Returns the sources that the peer has, or may have."""
+        if self._is_decider:
+            return {each.source for each in deletions}
         by_bucket: dict[str, list[Place]] = defaultdict(list)
         for each in deletions:
             by_bucket[each.source.bucket_name].append(each.source)
@@ -230,12 +237,16 @@ async def require_replacements(
     outgoing: OutgoingChanges,
     peer: Peer,
     changes: Sequence[Change],
+    *,
+    is_decider: bool = False,
 ) -> None:
     """Like `MoveOrder.prepare`, for changes that a gateway must send in full.
 
     Raises:
         OperatingError: The peer has the source of a move, and has not stored the replacement.
     """
-    order = MoveOrder(region, peer.messages, index.query, outgoing, peer.region)
+    order = MoveOrder(
+        region, peer.messages, index.query, outgoing, peer.region, is_decider=is_decider
+    )
     if len(await order.prepare(changes)) < len(changes):
         raise RegionRejectedError(f"a moved object cannot be delivered to region {peer.name}")

@@ -230,3 +230,27 @@ def test_the_move_of_an_unreplicated_object_does_not_delay_later_changes():
         assert status_of(await regions.send("us", "HEAD /two/new")) == 404
 
     run_coordinated(story)
+
+
+@pytest.mark.parametrize("has_source", [True, False])
+def test_the_home_region_has_the_replacement_before_it_deletes_the_source(monkeypatch, has_source):
+    async def skip(*_):
+        """Stands for regions that are unreachable until the deletion is sent."""
+
+    monkeypatch.setattr(transfers, "prepare_global_move", skip)
+
+    async def story(regions):
+        await _prepare(regions, consistency="Global")
+        regions.stall_replication()
+        if not has_source:
+            regions.isolate("eu")
+            await regions.do("us", "PUT /one/key", "newer")
+            await regions.tasks.sleep(30)
+            regions.links.cut.clear()
+        headers = {"x-amz-copy-source": "/one/key"}
+        await regions.do("us", "POST /two/key?x-rucket-move=", headers=headers)
+        await regions.tasks.sleep(5)
+        for name in NAMES:
+            await regions.do(name, "HEAD /two/key")
+
+    run_coordinated(story)

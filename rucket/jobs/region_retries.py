@@ -13,8 +13,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.jobs.region_queue import ChangeQueue
-from rucket.model.errors import RegionRejectedError
+from rucket.model.errors import CorruptionError, OperatingError, RegionRejectedError
 from rucket.model.feature_versions import PENDING_FROM_VERSION
+from rucket.model.region_messages import SentVersion
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import (
@@ -22,8 +23,10 @@ from rucket.service.geo.pending import (
     pending_backlog,
     pending_versions,
 )
+from rucket.service.geo.sending import pieces_of
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import StreamNote
+from rucket.state.lock_history import has_locks
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
 
@@ -32,6 +35,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.region_link import Link
     from rucket.ports.index import Snapshot
+    from rucket.service.geo.outgoing import OutgoingBatch
     from rucket.service.geo.pending import PendingVersion
     from rucket.state.changes import Change
 
@@ -194,14 +198,46 @@ class Retries:
             unconfirmed: set[Change] = {each.version.change for each in sent.unreadable}
             if sent.batch.changes:
                 response = await ports.tasks.run_blocking(ports.other.send_changes, sent.batch)
-                results = zip(sent.sources, response.results, strict=True)
-                unconfirmed |= {changes[source] for source, each in results if each not in MERGED}
+                for index, result in enumerate(response.results):
+                    if result not in MERGED and not await self._is_lost_conflict(sent, index):
+                        unconfirmed.add(changes[sent.sources[index]])
             covered, page = page[: sent.change_count], page[sent.change_count :]
             resolved += [each for each in covered if each.retried not in unconfirmed]
         for start in range(0, len(resolved), _PAGE_SIZE):
             page = resolved[start : start + _PAGE_SIZE]
             await self._commit([StreamNote(each.note_key, None) for each in page])
         return bool(resolved)
+
+    async def _is_lost_conflict(self, sent: OutgoingBatch, index: int) -> bool:
+        """Returns whether a version is hidden by a conflict, and its data is lost for good.
+
+        Such a version can be neither repaired nor deleted, so it would stay pending until the
+        conflict expires. A locked version may become visible again, and so stays pending.
+        """
+        version, ports = sent.batch.changes[index], self._ports
+        if not isinstance(version, SentVersion) or version.winner is None:
+            return False
+        content, pending = sent.contents[index], sent.as_pending(index, "")
+        if content is None or has_locks(version.metadata):
+            return False
+        try:
+            for piece in pieces_of(content):
+                await ports.tasks.run_blocking(ports.outgoing.read_range, *piece)
+        except (CorruptionError, FileNotFoundError) as error:
+            if await ports.tasks.run_blocking(ports.outgoing.reread, pending.change) != content:
+                return False
+            _logger.warning(
+                "a hidden version of %s/%s has lost its data, and is not replicated to region %s: "
+                "%s. The version that won the conflict is not affected",
+                pending.bucket_name,
+                pending.key,
+                ports.other.name,
+                error,
+            )
+            return True
+        except OperatingError:
+            pass  # The device may return.
+        return False
 
     async def _commit(self, notes: Sequence[StreamNote]) -> None:
         if not notes:

@@ -2,6 +2,7 @@
 
 import random
 
+import msgspec
 import pytest
 
 from rucket.jobs.stream_backlog import BacklogWatch
@@ -14,6 +15,7 @@ from rucket.model.errors import (
     RegionUnreachableError,
 )
 from rucket.model.key_messages import ObjectRef
+from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.model.region_messages import SentBucket, SentRemoval
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.global_writes import GlobalWrites
@@ -23,9 +25,12 @@ from rucket.service.geo.watermarks import replicated_from_region
 from rucket.state.commands import (
     DeleteBucket,
     DeleteObject,
+    MergeRemoval,
     PutBucketConfiguration,
+    PutObject,
 )
 from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
+from tests.unit.state.applied_log import metadata
 
 UNMOUNTED = DeviceUnavailableError("the device is not mounted")
 ERRORS = UNMOUNTED, FileNotFoundError("blob"), CorruptionError("blob", "checksum mismatch")
@@ -90,6 +95,21 @@ async def test_every_node_reports_a_pending_version_until_it_is_deleted():
         pair.apply(DeleteObject, 1, "key", bucket_name="bucket")
         await pair.run()
         assert await pair.claims_no_lag()
+
+
+@each_size
+@pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
+async def test_a_hidden_version_stays_pending_only_if_its_data_can_return(size_bytes, error):
+    async with synced_pair() as pair:
+        row = msgspec.structs.replace(metadata(size_bytes=size_bytes), home_region="us")
+        pair.objects["key"] = bytes(size_bytes)
+        _, hlc = pair.apply(PutObject, 1, "key", row, pair._store("key"), bucket_name="bucket")
+        pair.errors["key"] = error
+        await pair.run(5)
+        assert pair.gauges.pending_count == 1
+        pair.apply(MergeRemoval, 1, "bucket", "key", NULL_VERSION, Tombstone(hlc + 1, "eu"))
+        await pair.run(20)
+        assert pair.gauges.pending_count == (1 if error is UNMOUNTED else 0)
 
 
 async def test_versions_that_remain_unreadable_do_not_starve_the_others(monkeypatch):

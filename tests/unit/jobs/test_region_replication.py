@@ -185,6 +185,7 @@ async def test_a_comparison_that_begins_again_misses_nothing() -> None:
         await stream.step()
     ports.put("meanwhile")
     ports.first = len(ports.log.entries) + 1
+    await stream.step()  # The first sync may have ended already.
     while ports.state != "following":
         await stream.step()
     node.tasks.close()

@@ -23,6 +23,7 @@ from rucket.state.rows import TOMBSTONE, find_bucket
 from rucket.state.rules import version_merging
 from rucket.state.rules.bucket_merging import is_merge_needed, merge_bucket
 from rucket.state.tombstones import find_conflict, history_key, is_deleted_by
+from rucket.state.version_removal import checks_removals
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState, ObjectMetadata
@@ -48,10 +49,11 @@ def revives_bucket(snapshot: Snapshot, state: BucketState, key: str, new: Object
     # `find_tombstone` would hide the tombstone if another owner has taken the bucket's name.
     value = snapshot.get(Table.TOMBSTONES, history_key(state.name, key, name))
     tombstone = None if value is None else TOMBSTONE.decode(value)
+    conflict = find_conflict(snapshot, state.name, key, name_of(new))
     if tombstone and tombstone.owner_id in ("", theirs.owner_id) and tombstone.hlc >= new.hlc:
         if is_deleted_by(snapshot, new, tombstone):
             return False
-    elif find_conflict(snapshot, state.name, key, name_of(new)) is not None:
+    elif conflict is not None and (conflict.is_hidden or not checks_removals(snapshot)):
         return False
     ours = find_bucket(snapshot, state.name)
     if ours is not None and ours.owner_id == theirs.owner_id:

@@ -68,7 +68,7 @@ from rucket.state.tombstones import (
 from rucket.state.version_removal import Merge, checks_removals, revise_version
 
 if TYPE_CHECKING:
-    from rucket.model.records import ObjectMetadata, Retention, Tombstone
+    from rucket.model.records import Conflict, ObjectMetadata, Retention, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import MergeRemoval, MergeVersion
     from rucket.state.deferred_deletions import Removal
@@ -148,7 +148,7 @@ def merge_need_of(
         return MergeNeed.NOTHING if is_settled else MergeNeed.CHANGES
     if is_kept_by_lock(snapshot, location, new):
         return MergeNeed.ALL
-    if conflict is not None:
+    if conflict is not None and not _outlives_deletion(snapshot, location, conflict):
         return MergeNeed.NOTHING
     if not new.is_null_version:
         tombstone = find_tombstone(snapshot, bucket_name, key, name_of(new))
@@ -162,6 +162,23 @@ def merge_need_of(
         return MergeNeed.ALL
     lost_conflict = not had_seen(old[0], new) and not new.is_delete_marker
     return MergeNeed.ALL if lost_conflict else MergeNeed.NOTHING
+
+
+def _outlives_deletion(
+    snapshot: Snapshot, location: tuple[int, str, str], conflict: Conflict
+) -> bool:
+    """Returns whether a conflict record is all that remains of a version and of its deletion.
+
+    Such a record must not reject the version, because an operator may have decided to keep it.
+    """
+    bucket_id, bucket_name, key = location
+    name = NULL_VERSION if conflict.metadata.is_null_version else name_of(conflict.metadata)
+    return (
+        not conflict.is_hidden
+        and checks_removals(snapshot)
+        and find_tombstone(snapshot, bucket_name, key, name) is None
+        and find_version(snapshot, bucket_id, key, name) is None
+    )
 
 
 def is_kept_by_lock(

@@ -438,6 +438,21 @@ async def old_backup_returns(deployment, workload):
     await _return_after_the_purge(deployment, workload, old_state.take_backup)
 
 
+@_scenario((1, 1), Feature.OBJECT_LOCK)
+async def kept_version_once_lost_a_conflict(deployment, workload):
+    home, old = deployment.regions.values()
+    _cut_off(deployment, old)
+    versions = [await _put_version(workload, each, f"/{LOCKED}/key") for each in (home, old)]
+    deployment.ways.cut.clear()
+    await until_converged(deployment)
+    snapshot = await old_state.take_snapshot(deployment, old)
+    for version in versions:
+        await workload.locks.delete(home, version)
+    await until_converged(deployment)
+    assert await old_state.until_purged(deployment, old)
+    await old_state.replace_region(deployment, old, snapshot)
+
+
 @_scenario((1, 1), Feature.MOVES)
 async def move_over_a_slow_link(deployment, workload):
     home, _ = deployment.regions.values()

@@ -54,6 +54,8 @@ from rucket.state.causality import newest_timestamp
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
+    ForgetHistory,
+    ForgottenRow,
     MergeAccessKey,
     MergeBucket,
     MergeEntities,
@@ -82,6 +84,7 @@ from rucket.state.rules.bucket_merging import is_merge_needed
 from rucket.state.rules.bucket_revival import in_bucket, is_deleted, loses_name, revives_bucket
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
+from rucket.state.tombstones import find_conflict, history_key
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState, MultipartUpload, Record, StreamPosition
@@ -374,6 +377,8 @@ class IncomingChanges:
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
 
     async def _apply_version(self, state: BucketState, sent: SentVersion) -> Result:
+        if sent.is_kept and not await self._drop_hidden_copy(state.name, sent):
+            return Result.WANTED
         target = await self._context.index.look_up(
             lambda snapshot: _target_of(snapshot, state, sent)
         )
@@ -403,6 +408,23 @@ class IncomingChanges:
         if bucket_id is not None:
             command = in_bucket(command, bucket_id)
         return await self._merge(command, is_uploaded=bool(sent.upload_id))
+
+    async def _drop_hidden_copy(self, bucket_name: str, sent: SentVersion) -> bool:
+        """Removes the hidden copy of a version that an operator has kept, which would reject it.
+
+        Returns False if the copy must stay until the sender's data has arrived.
+        """
+        ref = bucket_name, sent.key, name_of(sent.metadata)
+        conflict = await self._context.index.look_up(find_conflict, *ref)
+        if conflict is None or not conflict.is_hidden:
+            return True
+        if sent.data is None and not sent.upload_id:
+            return False
+        row = ForgottenRow(history_key(*ref), conflict.noted_hlc)
+        committed(
+            await self._context.commits.commit(ForgetHistory(self._new_id(), conflicts=(row,)))
+        )
+        return True
 
     async def _merge(self, command: MergeVersion, *, is_uploaded: bool) -> Result:
         content = Content() if is_uploaded else command.content

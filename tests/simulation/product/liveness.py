@@ -107,14 +107,14 @@ async def _until_space_returns(deployment, region):
 # --- equal regions
 
 
-async def verify(deployment, region):
+async def verify(deployment, region, *, keeps_all=False):
     """Runs `geo verify` once, and resolves any undecided versions. Returns the result."""
     view = await claims.compare(deployment, region, reads_data=deployment.random.random() < 0.3)
     gaps = [gap for peer in view["regions"] for gap in peer["gaps"]]
     if gaps and not deployment.has_old_state:
         raise NeedlessDecisionError(f"{region.name} asks for a decision about {gaps[0]}")
     for bucket in sorted({gap["bucket"] for gap in gaps}):
-        keeps = bucket in LOCK_BUCKETS or deployment.random.random() < 0.3
+        keeps = keeps_all or bucket in LOCK_BUCKETS or deployment.random.random() < 0.3
         deployment.model.decided(bucket, [gap for gap in gaps if gap["bucket"] == bucket], keeps)
         request = {"action": "keep" if keeps else "delete", "bucket": bucket}
         response = await region.send("POST", "/_geo/resolve", json.dumps(request).encode())
@@ -123,12 +123,12 @@ async def verify(deployment, region):
     return view
 
 
-async def until_equal(deployment, region):
+async def until_equal(deployment, region, *, keeps_all=False):
     """Repeats `verify` until the result is `equal`."""
     views = []
 
     async def is_equal():
-        views.append(await verify(deployment, region))
+        views.append(await verify(deployment, region, keeps_all=keeps_all))
         return views[-1]["result"] == "equal"
 
     if not await deployment.holds_within(is_equal, 2 * _TIMEOUT_S):

@@ -453,6 +453,24 @@ async def kept_version_once_lost_a_conflict(deployment, workload):
     await old_state.replace_region(deployment, old, snapshot)
 
 
+@_scenario((1, 1))
+async def kept_version_is_hidden_in_the_other_region(deployment, workload):
+    home, old = deployment.regions.values()
+    _cut_off(deployment, old)
+    loser = await _put_version(workload, old, f"/{PLAIN}/key")
+    snapshot = await old_state.take_snapshot(deployment, old)
+    await deployment.sleep(1.0)
+    await workload.put(home, loser.path, 5000)
+    deployment.ways.cut.clear()
+    await until_converged(deployment)
+    await workload.delete(home, loser.path)
+    await until_converged(deployment)
+    assert await old_state.until_purged(deployment, old)
+    await old_state.replace_region(deployment, old, snapshot)
+    await liveness.until_equal(deployment, home, keeps_all=True)
+    assert loser in home.contents.versions
+
+
 @_scenario((1, 1), Feature.MOVES)
 async def move_over_a_slow_link(deployment, workload):
     home, _ = deployment.regions.values()

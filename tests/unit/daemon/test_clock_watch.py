@@ -21,7 +21,9 @@ from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.runtime.guarded_clock import GuardedClock, Verdict
 from rucket.wire.http.client_time import client_agrees
 from rucket.wire.http.timestamps import format_basic
-from tests.simulator.test_disk import Computer
+from tests.simulator.machine import SimulatedMachine
+from tests.simulator.scheduler import Scheduler
+from tests.simulator.trace import Trace
 from tests.unit.fakes import NOW_MS, Node
 
 YEAR_MS = 365 * 24 * 60 * 60 * 1000
@@ -185,14 +187,15 @@ def test_a_restart_continues_from_the_stored_time(tmp_path, stored, jump_ms):
 
 
 def test_the_stored_time_survives_a_power_cut():
-    def file_of(computer):
-        return trusted_time_file(SimpleNamespace(trusted_time="/data/clock", disk=computer.disk))
+    def file_of(machine):
+        disk = machine.device.attach(machine.start("server"))
+        return trusted_time_file(SimpleNamespace(trusted_time="/data/clock", disk=disk))
 
     for seed in range(10):
-        computer = Computer(seed)
-        file_of(computer).write(NOW_MS)
-        computer.cut_power()
-        assert file_of(computer).read() == NOW_MS
+        machine = SimulatedMachine(Scheduler(seed, Trace()), "machine")
+        file_of(machine).write(NOW_MS)
+        machine.cut_power()
+        assert file_of(machine).read() == NOW_MS
 
 
 @given(st.binary(max_size=40))

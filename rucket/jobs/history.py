@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, every
-from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.model.holds import Hold, HoldReason, Holds
 from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import confirmed_by_all, record_purge
+from rucket.service.geo.grant_order import lost_grant_holds
 from rucket.service.geo.watermarks import replicated_by_all
 from rucket.state.causality import deletion_hlc
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
@@ -55,9 +57,16 @@ _UNCOMPARED: Final = Hold(
 def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
     """Returns the job that expires replication history.
 
-    `conflict_ms` specifies how long the losing version of a conflict is kept.
+    `conflict_ms` specifies how long the losing version of a conflict is kept. The job also lists
+    the grants whose earlier changes were lost, because it still runs after the last peer's removal.
     """
     found = Holds()
+    lost: list[Hold] = []
+
+    def current_holds() -> list[Hold]:
+        with suppress(OperatingError):  # The last list stays valid while the index is unreadable.
+            lost[:] = context.index.read(lost_grant_holds)
+        return [*found, *lost]
 
     async def expire() -> int:
         nonlocal found
@@ -76,7 +85,7 @@ def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _
         retry_s=interval_s,
         corruption_retry_s=interval_s,
         leader_poll_s=interval_s,
-        holds=lambda: found,
+        holds=current_holds,
     )
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from rucket.model.records import Hlc, Record
+from rucket.model.records import Hlc, Record, StreamPosition
 
 EARLIER_ACCESS: Final = "earlier-access"
 """The key in `BucketInfo.configurations` of the replaced settings that requests must still pass.
@@ -23,11 +23,16 @@ class DeliveryProgress(Record, frozen=True):
         unfinished: For each bucket, the timestamp of the oldest change that has not arrived.
         prerequisites: Maps the timestamp of each of the sender's recent permission changes to the
             timestamp of the last earlier object change in its scope.
+        claimed: The sender's log position when it last reported prerequisites. If its log no longer
+            has this position, the sender has lost changes.
+        is_final: Whether the changes that have not arrived are lost.
     """
 
     hlc: Hlc
     unfinished: dict[str, Hlc] = msgspec.field(default_factory=dict)
     prerequisites: dict[Hlc, Hlc] = msgspec.field(default_factory=dict)
+    claimed: StreamPosition | None = None
+    is_final: bool = False
 
     def complete_hlc(self, bucket: str = "") -> int:
         """Returns the timestamp up to which a bucket, or by default every bucket, is complete."""
@@ -44,11 +49,30 @@ class GrantOrder(Record, frozen=True):
             receiver that lacks this record has lost data, and must not rely on `progress`.
         cleared: The timestamps of the batch's changes to versions that overtake nothing in their
             bucket.
+        read_hlc: The sender's applied timestamp, before it read the batch. This is 0 if the batch
+            does not come from the lane, which alone checks `DeliveryProgress.claimed`.
+        lost: The receiver's `DeliveryProgress.claimed`, if the sender's log lacks that position.
     """
 
     confirmed_number: int
     progress: DeliveryProgress
     cleared: tuple[Hlc, ...] = ()
+    read_hlc: Hlc = 0
+    lost: StreamPosition | None = None
+
+
+class HeldChanges(Record, frozen=True):
+    """The timestamps of the grants that the sender of a batch holds. The receiver holds them too.
+
+    Attributes:
+        read_hlc: The sender's applied timestamp when it read the batch.
+        waiting: The grants that wait for the region which made them.
+        lost: The grants whose earlier changes were lost.
+    """
+
+    read_hlc: Hlc
+    waiting: tuple[Hlc, ...] = ()
+    lost: tuple[Hlc, ...] = ()
 
 
 class EarlierAccess(Record, frozen=True):

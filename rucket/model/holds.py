@@ -40,6 +40,7 @@ class HoldReason(enum.StrEnum):
     REGION_BEHIND = "region-behind"
     REGIONS_UNCOMPARED = "regions-uncompared"
     TARGET_BEHIND = "target-behind"
+    CHANGES_LOST = "changes-lost"
 
     def command(self, job: str) -> str:
         """Returns the command that ends a job's hold, or that shows what to repair."""
@@ -63,6 +64,7 @@ _COMMANDS: Final = {
     HoldReason.REGION_BEHIND: "rucket geo status",
     HoldReason.REGIONS_UNCOMPARED: "rucket geo verify",
     HoldReason.TARGET_BEHIND: "rucket admin replication status",
+    HoldReason.CHANGES_LOST: "rucket admin job list",
 }
 
 

@@ -25,7 +25,7 @@ import msgspec
 
 from rucket.model.crc32c import crc32c
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
-from rucket.model.grant_order import GrantOrder  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.grant_order import GrantOrder, HeldChanges  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -99,6 +99,7 @@ class RegionHandshake(Record, frozen=True):
             that it accepts. This is 0 if the region's release does not report it.
         authorization_epoch: the timestamp of the region's last change to a user, policy or bucket.
             This is 0 if the region's release or cluster version does not record it.
+        claimed: the requester's log position when it last reported a permission change.
     """
 
     protocol_version: int
@@ -110,6 +111,7 @@ class RegionHandshake(Record, frozen=True):
     replicated: dict[str, Hlc] | None = None
     cluster_version: int = 0
     authorization_epoch: Hlc = 0
+    claimed: StreamPosition | None = None
 
 
 class SentKey(Record, frozen=True):
@@ -223,6 +225,7 @@ class Batch(Record, frozen=True):
         told_after: an earlier position that the receiver has confirmed. A receiver that no longer
             has that position has lost data, and refuses the batch.
         order: set if the batch overtakes object data (`rucket.service.geo.early_changes`).
+        held: the grants that have not taken effect in the sending region, if there are any.
     """
 
     region: str
@@ -231,6 +234,7 @@ class Batch(Record, frozen=True):
     told: StreamPosition | None = None
     told_after: StreamPosition | None = None
     order: GrantOrder | None = None
+    held: HeldChanges | None = None
 
 
 @enum.unique

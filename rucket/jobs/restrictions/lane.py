@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from rucket.jobs.restrictions.outbox import Origin
     from rucket.model.grant_order import DeliveryProgress, GrantOrder
     from rucket.model.holds import Hold
+    from rucket.model.records import StreamPosition
     from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
@@ -84,6 +85,7 @@ class RestrictionLane:
         self._outbox: Outbox | None = None
         self._peer_version = 0
         self._reported: GrantOrder | None = None
+        self._lost: StreamPosition | None = None
         self._rescanned: tuple[int, int] | None = None
         self._sent_number = self._needed_hlc = 0
         self._holds: list[Hold] = []
@@ -191,7 +193,7 @@ class RestrictionLane:
     async def _send(self, outbox: Outbox, report: GrantOrder, local_version: int) -> bool:
         """Sends one message if there is any news. Returns whether changes were delivered."""
         ports, queued = self._ports, outbox.peek(_CHANGES_PER_MESSAGE)
-        await self._refresh_handshake()
+        await self._refresh_handshake(outbox)
         holds_grants = min(local_version, self._peer_version) >= RESTRICTIONS_VERSION
         has_news = self._now_s() - self._sent_at_s >= self._report_interval_s(report)
         if not queued and not (holds_grants and has_news):
@@ -202,9 +204,14 @@ class RestrictionLane:
         sent = await ports.tasks.run_blocking(
             partial(ports.outgoing.build_batch, current, with_data=False)
         )
-        batch = _ordered(sent.batch, queued, report, holds_grants=holds_grants)
+        claimed = outbox.position if any(queued.values()) else None
+        progress = msgspec.structs.replace(report.progress, claimed=claimed)
+        order = msgspec.structs.replace(report, progress=progress, lost=self._lost)
+        batch = _ordered(sent.batch, queued, order, holds_grants=holds_grants)
         if holds_grants or batch.changes:
             response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
+            if known := [each.hlc for each in (claimed, self._lost) if each and holds_grants]:
+                outbox.claimed_hlc, self._lost = max(outbox.claimed_hlc, *known), None
             if Result.AHEAD in response.results:
                 self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
                 return False
@@ -228,7 +235,7 @@ class RestrictionLane:
             return True
         return KINDS[change.key.kind].since_version <= self._peer_version
 
-    async def _refresh_handshake(self) -> None:
+    async def _refresh_handshake(self, outbox: Outbox) -> None:
         """Learns the other region's cluster version, and keeps the connection open."""
         ports = self._ports
         interval_s = _REFRESH_S if self._peer_version >= RESTRICTIONS_VERSION else _UPGRADE_POLL_S
@@ -237,6 +244,14 @@ class RestrictionLane:
         found = await ports.tasks.run_blocking(ports.other.handshake, ports.gateway.settings.region)
         if (found.protocol_version, found.region) != (PROTOCOL_VERSION, ports.other.name):
             raise RegionRejectedError(f"the server is not region {ports.other.name}")
+        self._lost = None
+        if found.claimed is not None and found.claimed.hlc > outbox.claimed_hlc:
+            if ports.gateway.cluster is not None:
+                await ports.gateway.cluster.read_barrier()  # A new leader's index may be behind.
+            if await ports.tasks.run_blocking(outbox.has_lost, found.claimed):
+                self._lost = found.claimed
+            else:
+                outbox.claimed_hlc = found.claimed.hlc
         self._peer_version, self._handshake_at_s = found.cluster_version, self._now_s()
 
     async def _save(self, outbox: Outbox, report: GrantOrder) -> None:

@@ -36,11 +36,14 @@ class LaneProgress(Record, frozen=True):
         position: All permission changes up to this position have been sent.
         last_changes: For recently changed buckets, the timestamp of the last object change.
         floor_hlc: No other bucket has a later object change.
+        claimed_hlc: The other region knows that the log has no gap up to this timestamp, or has
+            been notified of the gap.
     """
 
     position: StreamPosition
     floor_hlc: Hlc
     last_changes: dict[str, Hlc] = msgspec.field(default_factory=dict)
+    claimed_hlc: Hlc = 0
 
     @classmethod
     def decode(cls, encoded: bytes) -> LaneProgress:
@@ -108,6 +111,7 @@ class Outbox:
         position: The position up to which the log has been read.
         has_moved: Whether the log has had more than progress records since this was last cleared.
         moved_hlc: The log has only progress records between this timestamp and `position`.
+        claimed_hlc: See `LaneProgress`.
     """
 
     def __init__(self, index: IndexReader, log: LogReader, progress: LaneProgress) -> None:
@@ -116,6 +120,7 @@ class Outbox:
         self.position = progress.position
         self.has_moved = False
         self.moved_hlc = progress.position.hlc
+        self.claimed_hlc = progress.claimed_hlc
         self._floor_hlc = progress.floor_hlc
         self._last_changes = dict(progress.last_changes)
         self._last_hlc = max([self._floor_hlc, *self._last_changes.values()])
@@ -158,7 +163,24 @@ class Outbox:
     def progress(self, complete_hlc: int) -> LaneProgress:
         """Returns the state to store, without the object changes that have arrived."""
         self._forget_until(min(complete_hlc, self._last_hlc))
-        return LaneProgress(self.position, self._floor_hlc, dict(self._last_changes))
+        return LaneProgress(
+            self.position, self._floor_hlc, dict(self._last_changes), self.claimed_hlc
+        )
+
+    def has_lost(self, claimed: StreamPosition) -> bool:
+        """Returns whether the log may lack a position that the other region has seen. Blocks.
+
+        This happens if the region has returned with old state, and has reused the record's number.
+        """
+        if claimed.hlc <= self.claimed_hlc:
+            return False
+        number = claimed.sequence_number
+        if self._index.read(applied_position)[0] < number:
+            return True
+        try:
+            return self._log.read(number - 1, number, _READ_SIZE_BYTES_MAX)[0].hlc != claimed.hlc
+        except LogPositionLostError:
+            return True
 
     def _forget_until(self, hlc: int) -> None:
         self._floor_hlc = floor_hlc = max(self._floor_hlc, hlc)

@@ -33,7 +33,7 @@ def unconfigured_peers(context: ServiceContext, rejoin_ms: int) -> list[str]:
 async def record_removal_of_peers(context: ServiceContext) -> None:
     """Discards the stored comparisons if `geo.regions` lists only this region.
 
-    Grants stop waiting for any region that has been removed.
+    Grants that wait for a removed region are marked as lost.
     """
     await forget_removed_regions(context)
     if context.settings.other_regions or context.settings.region_rank is None:

@@ -5,13 +5,15 @@ See `rucket.state.grants.holding`.
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.model.configurations import PLACEMENT
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
-from rucket.model.grant_order import DeliveryProgress, GrantOrder
+from rucket.model.grant_order import DeliveryProgress, GrantOrder, HeldChanges
+from rucket.model.hlc import physical_ms_of
 from rucket.model.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
@@ -22,18 +24,33 @@ from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.grants.held_grants import (
     PROGRESS,
     PROGRESS_STREAM,
+    RELAY_STREAM,
+    RELAYED_HOLD,
+    RelayedHold,
     held_grants,
+    relay_key,
+    relayed_holds,
     reported_progress,
 )
+from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketState
+    from rucket.model.records import BucketState, StreamPosition
+    from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
 _PENDING_MAX: Final = 1000
 _PREREQUISITES_KEPT_MAX: Final = 200
+_NOTES_PER_COMMAND: Final = 500
+_LISTED_MAX: Final = 1000
+
+
+def claimed_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
+    """Returns a region's log position at its last report of a permission change."""
+    progress = reported_progress(snapshot).get(region)
+    return None if progress is None else progress.claimed
 
 
 def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:
@@ -71,7 +88,8 @@ def delivery_report(
         unfinished[each.bucket_name] = min(
             each.version.hlc, unfinished.get(each.bucket_name, hlc + 1)
         )
-    return GrantOrder(position.sequence_number, DeliveryProgress(hlc, unfinished))
+    progress = DeliveryProgress(hlc, unfinished)
+    return GrantOrder(position.sequence_number, progress, read_hlc=applied_position(snapshot)[1])
 
 
 def order_of_global_write(
@@ -86,7 +104,7 @@ def order_of_global_write(
         return None
     prerequisites = {hlc: state.changed.get(PLACEMENT, hlc)}
     progress = msgspec.structs.replace(report.progress, prerequisites=prerequisites)
-    return msgspec.structs.replace(report, progress=progress)
+    return msgspec.structs.replace(report, progress=progress, read_hlc=0)
 
 
 async def record_progress(context: ServiceContext, region: str, order: GrantOrder) -> bool:
@@ -98,27 +116,93 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         stored = reported_progress(snapshot).get(region)
         if cluster_version(snapshot) < RESTRICTIONS_VERSION:
             return False
+        # Only the lane checks that its region still has the changes for which grants wait.
+        may_advance = bool(order.read_hlc) or not held_grants(snapshot, 1)
+    if stored is not None and (stored.is_final or (order.lost and order.lost == stored.claimed)):
+        stored = await _record_loss(context, region, stored)
     is_reliable = received is not None and received.sequence_number >= order.confirmed_number
-    basis = order.progress if is_reliable else stored
+    basis = order.progress if is_reliable and may_advance else stored
     if basis is None:
         return False
     # A change can also arrive after its report, for example if its bucket had to be deleted first.
     earlier = {} if stored is None else stored.prerequisites
     kept = dict(sorted(earlier.items())[-_PREREQUISITES_KEPT_MAX:])
-    progress = msgspec.structs.replace(basis, prerequisites=kept | order.progress.prerequisites)
+    progress = msgspec.structs.replace(
+        basis,
+        prerequisites=kept | order.progress.prerequisites,
+        claimed=order.progress.claimed or (stored and stored.claimed),
+    )
     if progress != stored:
         await _commit(context, StreamNote(region.encode(), PROGRESS.encode(progress)))
     return is_reliable
+
+
+async def _record_loss(
+    context: ServiceContext, region: str, stored: DeliveryProgress
+) -> DeliveryProgress:
+    """Marks the grants that wait for a region as lost, and returns what remains of its report."""
+    remaining = DeliveryProgress(stored.hlc, stored.unfinished)
+    for each in (msgspec.structs.replace(stored, is_final=True), remaining):
+        await _commit(context, StreamNote(region.encode(), PROGRESS.encode(each)))
+    return remaining
+
+
+async def record_relayed_holds(context: ServiceContext, batch: Batch) -> None:
+    """Records which grants the sender holds. This must precede the merge of its batch."""
+    lane_hlc = 0 if batch.order is None else batch.order.read_hlc
+    if batch.held is None and not lane_hlc:
+        return
+    with context.index.snapshot() as snapshot:
+        if cluster_version(snapshot) < RESTRICTIONS_VERSION:
+            return
+        relays = relayed_holds(snapshot)
+    stored = {hlc: each for (hlc, region), each in relays.items() if region == batch.region}
+    held = batch.held or HeldChanges(0)
+    # A backup has no name, and will never report that it has released a grant.
+    listed = dict.fromkeys(held.waiting, not batch.region) | dict.fromkeys(held.lost, True)
+    notes = [
+        StreamNote(
+            relay_key(hlc, batch.region), RELAYED_HOLD.encode(RelayedHold(held.read_hlc, is_lost))
+        )
+        for hlc, is_lost in listed.items()
+        if hlc not in stored or is_lost > stored[hlc].is_lost
+    ]
+    # Only the lane's batches arrive in order, so no other batch ends a hold.
+    notes += [
+        StreamNote(relay_key(hlc, batch.region), None)
+        for hlc, each in stored.items()
+        if hlc not in listed and each.read_hlc < lane_hlc
+    ]
+    await _commit(context, *notes, stream=RELAY_STREAM)
+
+
+def lost_grant_holds(snapshot: Snapshot) -> list[Hold]:
+    """Describes the oldest grants whose earlier changes were lost."""
+    holds = Holds()
+    for grant in held_grants(snapshot, _LISTED_MAX).values():
+        if lost := [each.hlc for each in grant.awaited if each.is_lost]:
+            subject = f"bucket {grant.bucket}" if grant.bucket else "users, keys or roles"
+            time = datetime.fromtimestamp(physical_ms_of(lost[0]) // 1000, UTC)
+            detail = (
+                f"the permissions of {subject} were changed at {time:%Y-%m-%d %H:%M:%S} UTC, and "
+                "earlier object changes may have been lost. Delete any objects that must not be "
+                "exposed, and then set the permissions again"
+            )
+            holds.add(Hold(HoldReason.CHANGES_LOST, detail, grant.bucket))
+    return list(holds)
 
 
 def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
     """Describes the oldest held grants that wait for object changes from a region."""
     holds, progress = Holds(), reported_progress(snapshot).get(region)
     for grant in held_grants(snapshot, HOLDS_PER_JOB_MAX).values():
-        if progress is not None and any(
+        if any(
             each.region == region
-            or (not each.region and progress.complete_hlc(grant.bucket) < each.hlc)
+            if each.region
+            else (progress is not None and progress.complete_hlc(grant.bucket) < each.hlc)
+            or (each.hlc, region) in relayed_holds(snapshot, each.hlc)
             for each in grant.awaited
+            if not each.is_lost
         ):
             subject = f"bucket {grant.bucket}" if grant.bucket else "users, keys or roles"
             detail = f"new permissions of {subject} must follow object changes from region {region}"
@@ -127,15 +211,28 @@ def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
 
 
 async def forget_removed_regions(context: ServiceContext) -> None:
-    """Releases the grants that wait for a region which `geo.regions` no longer lists."""
+    """Marks the grants as lost that wait for a region which `geo.regions` no longer lists."""
     settings = context.settings
     if not settings.other_regions and settings.region_rank is None:
         return  # The `[geo]` settings are missing, and replication may resume.
-    reported = context.index.read(reported_progress)
-    if removed := [name for name in reported if name not in settings.other_regions]:
-        await _commit(context, *(StreamNote(name.encode(), None) for name in removed))
+    notes = [
+        StreamNote(
+            relay_key(hlc, name), RELAYED_HOLD.encode(RelayedHold(each.read_hlc, is_lost=True))
+        )
+        for (hlc, name), each in context.index.read(relayed_holds).items()
+        if name not in settings.other_regions and not each.is_lost
+    ]
+    await _commit(context, *notes, stream=RELAY_STREAM)
+    for name, progress in context.index.read(reported_progress).items():
+        if name not in settings.other_regions:
+            await _record_loss(context, name, progress)
+            await _commit(context, StreamNote(name.encode(), None))
 
 
-async def _commit(context: ServiceContext, *notes: StreamNote) -> None:
-    command = NoteStream(new_commit_id(context), PROGRESS_STREAM, None, notes)
-    committed(await context.commits.commit(command))
+async def _commit(
+    context: ServiceContext, *notes: StreamNote, stream: str = PROGRESS_STREAM
+) -> None:
+    for start in range(0, len(notes), _NOTES_PER_COMMAND):
+        part = notes[start : start + _NOTES_PER_COMMAND]
+        command = NoteStream(new_commit_id(context), stream, None, part)
+        committed(await context.commits.commit(command))

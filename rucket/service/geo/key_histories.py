@@ -19,6 +19,7 @@ from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import Batch, SentRemoval, SentVersion
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
+from rucket.state.grants.held_grants import held_changes
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state
@@ -59,7 +60,8 @@ def read_histories(snapshot: Snapshot, region: str, request: KeyRequest) -> KeyR
             position = stopped_at
             break
         position, count = HistoryPosition(), count + 1
-    batch = Batch(region, () if state is None else (state,), tuple(page.changes))
+    buckets = () if state is None else (state,)
+    batch = Batch(region, buckets, tuple(page.changes), held=held_changes(snapshot))
     return KeyReply((), batch, count, "", position)
 
 

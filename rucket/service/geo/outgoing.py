@@ -44,6 +44,7 @@ from rucket.state.changes import (
     find_removal,
 )
 from rucket.state.entities import find_entity
+from rucket.state.grants.held_grants import held_changes
 from rucket.state.iam.kinds import entities_to_replicate
 from rucket.state.iam.user_facts import DELETION, stored_facts
 from rucket.state.object_versions import name_of
@@ -143,7 +144,8 @@ class OutgoingBatch(NamedTuple):
         assert content is not None, "delete markers have no data"
         bucket = self.batch.buckets[sent.bucket]
         version = msgspec.structs.replace(sent, bucket=0, data=None)
-        return LargeVersion(Batch(self.batch.region, (bucket,), (version,)), content)
+        batch = Batch(self.batch.region, (bucket,), (version,), held=self.batch.held)
+        return LargeVersion(batch, content)
 
 
 class OutgoingChanges:
@@ -188,7 +190,7 @@ class OutgoingChanges:
         limit_bytes = data_size_bytes_max if with_data else -1
         count = 0
         with self._lock, self._index.snapshot() as snapshot:
-            origin = former_name(snapshot, self._region)
+            origin, held = former_name(snapshot, self._region), held_changes(snapshot)
             builder = _BatchBuilder(self._region, origin, self._sealing_key, data_size_bytes_max)
             for source, change in enumerate(changes):
                 builder.add_change(snapshot, change, source)
@@ -207,7 +209,7 @@ class OutgoingChanges:
             if message is not None:
                 included[index] = message
         return OutgoingBatch(
-            Batch(self._region, buckets, tuple(included.values())),
+            Batch(self._region, buckets, tuple(included.values()), held=held),
             [builder.contents[index] for index in included],
             [builder.sources[index] for index in included],
             count,

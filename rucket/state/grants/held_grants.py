@@ -4,6 +4,7 @@
 
     META      "held-grant/", log timestamp (16 hex digits), bucket     HeldGrant
     STREAMS   ordered("grant-order"), region                           DeliveryProgress
+              ordered("grant-relays"), timestamp (8 bytes), region     RelayedHold
 """
 
 from __future__ import annotations
@@ -13,17 +14,20 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.grant_order import DeliveryProgress
+from rucket.model.grant_order import DeliveryProgress, HeldChanges
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.authorization_epoch import HELD_GRANT_PREFIX
-from rucket.state.rows import Codec, prefix_end
+from rucket.state.rows import Codec, applied_position, prefix_end
 from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 PROGRESS_STREAM: Final = "grant-order"
+RELAY_STREAM: Final = "grant-relays"
+
+_HLC_SIZE_BYTES: Final = 8
 
 
 class AwaitedChange(Record, frozen=True):
@@ -33,11 +37,20 @@ class AwaitedChange(Record, frozen=True):
         hlc: The timestamp of the change.
         region: The region that made the change. Empty until that region has reported the change.
         needs_hlc: The timestamp up to which the object changes of that region must have arrived.
+        is_lost: Whether those changes will never arrive (`rucket.state.grants.lost_grants`).
     """
 
     hlc: Hlc
     region: str = ""
     needs_hlc: Hlc = 0
+    is_lost: bool = False
+
+
+class RelayedHold(Record, frozen=True):
+    """Records that another region holds a change. See `HeldChanges`."""
+
+    read_hlc: Hlc
+    is_lost: bool = False
 
 
 class EarlierRow(Record, frozen=True):
@@ -64,6 +77,7 @@ class HeldGrant(Record, frozen=True):
 
 HELD_GRANT: Final = Codec(HeldGrant)
 PROGRESS: Final = Codec(DeliveryProgress)
+RELAYED_HOLD: Final = Codec(RelayedHold)
 
 
 def held_grant_key(hlc: int, bucket: str) -> bytes:
@@ -81,3 +95,31 @@ def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
     """Returns the last report of each region. Regions of earlier releases send no reports."""
     notes = stream_notes(snapshot, PROGRESS_STREAM, b"", sys.maxsize)
     return {region.decode(): PROGRESS.decode(value) for region, value in notes}
+
+
+def held_changes(snapshot: Snapshot) -> HeldChanges | None:
+    """Returns the changes that a region which receives this region's rows must hold too.
+
+    Changes of unknown origin are left out, because two regions would wait for each other.
+    """
+    awaited = [each for grant in held_grants(snapshot).values() for each in grant.awaited]
+    lost = {each.hlc for each in awaited if each.is_lost}
+    waiting = {each.hlc for each in awaited if each.region} - lost
+    if not waiting and not lost:
+        return None
+    return HeldChanges(applied_position(snapshot)[1], tuple(sorted(waiting)), tuple(sorted(lost)))
+
+
+def relay_key(hlc: int, region: str) -> bytes:
+    """Returns the key of the note which records that a region holds a change."""
+    return hlc.to_bytes(_HLC_SIZE_BYTES) + region.encode()
+
+
+def relayed_holds(snapshot: Snapshot, hlc: int | None = None) -> dict[tuple[int, str], RelayedHold]:
+    """Returns what other regions hold, by timestamp and region. `hlc` selects one change."""
+    prefix = b"" if hlc is None else relay_key(hlc, "")
+    found = {}
+    for key, value in stream_notes(snapshot, RELAY_STREAM, b"", sys.maxsize, prefix):
+        timestamp, region = key[:_HLC_SIZE_BYTES], key[_HLC_SIZE_BYTES:]
+        found[int.from_bytes(timestamp), region.decode()] = RELAYED_HOLD.decode(value)
+    return found

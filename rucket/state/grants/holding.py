@@ -8,7 +8,9 @@ once, and the granting part takes effect on release. A release only discards ear
 it cannot undo a later revocation.
 
 A grant is released when the region that made it has delivered the object changes that preceded it.
-If no region has claimed the grant, every region must have delivered all changes up to its time.
+If no region has claimed the grant, every region must have delivered all changes up to its time,
+and no region may still hold it. If such a region loses changes or is removed, the grant stays held
+(`rucket.state.grants.lost_grants`).
 """
 
 from __future__ import annotations
@@ -17,7 +19,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import ACL, POLICY
+from rucket.model.configurations import (
+    ACL,
+    POLICY,
+    PUBLIC_ACCESS_BLOCK,
+    PublicAccessBlock,
+    encode_configuration,
+)
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
 from rucket.ports.index import Table
@@ -36,15 +44,19 @@ from rucket.state.grants.effects import HELD_DOCUMENTS, may_grant
 from rucket.state.grants.held_grants import (
     HELD_GRANT,
     PROGRESS_STREAM,
+    RELAY_STREAM,
     AwaitedChange,
     EarlierRow,
     HeldGrant,
     held_grant_key,
     held_grants,
+    relayed_holds,
     reported_progress,
 )
+from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.rows import BUCKET, Codec, find_bucket
-from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
+from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -61,12 +73,17 @@ EARLIER_ACCESS_CODEC: Final = Codec(EarlierAccess)
 EARLIER_STATES_MAX: Final = 16
 """The number of earlier states against which a request is checked. More states deny access."""
 
+_PRIVATE: Final[dict[str, bytes | None]] = {
+    ACL: None,
+    POLICY: None,
+    PUBLIC_ACCESS_BLOCK: encode_configuration(PublicAccessBlock(ignore_public_acls=True)),
+}
 _MERGES: Final = (MergeBucket, MergeVersion, MergeUser, MergeAccessKey, MergeEntities)
 
 
 def reports_progress(command: Command) -> bool:
     """Returns whether a command can release grants."""
-    return isinstance(command, NoteStream) and command.name == PROGRESS_STREAM
+    return isinstance(command, NoteStream) and command.name in (PROGRESS_STREAM, RELAY_STREAM)
 
 
 def update_held_grants(
@@ -85,22 +102,23 @@ def update_held_grants(
     elif isinstance(command, _MERGES):
         _hold(command, hlc, replaced, transaction)
     else:
-        _override(command, replaced, transaction)
+        buckets |= _override(command, replaced, transaction)
     if buckets:
         _store_earlier_access(sorted(buckets), transaction)
 
 
 def _hold(command: Command, hlc: int, replaced: Replaced, transaction: Transaction) -> None:
-    if not (progress := reported_progress(transaction)):
+    progress = reported_progress(transaction)
+    if not progress and not stream_notes(transaction, RELAY_STREAM, b"", 1):
         return
     grants = [_identity_grant(command, replaced, transaction)]
     grants += [
         _bucket_grant(key.decode(), value, transaction)
         for (table, key), value in replaced.items()
-        if table is Table.BUCKETS and value is not None
+        if table is Table.BUCKETS
     ]
     for grant in grants:
-        if (held := _with_progress(grant, progress)).awaited:
+        if (held := _with_progress(grant, progress, transaction)).awaited:
             transaction.put(Table.META, held_grant_key(hlc, held.bucket), HELD_GRANT.encode(held))
 
 
@@ -120,31 +138,41 @@ def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) ->
     return HeldGrant(_awaiting(timestamps), rows=tuple(rows))
 
 
-def _bucket_grant(name: str, replaced: bytes, snapshot: Snapshot) -> HeldGrant:
-    before, state = BUCKET.decode(replaced), bucket_state(snapshot, name)
-    if state is None or state.bucket is None or state.bucket.bucket_id != before.bucket_id:
-        return HeldGrant(())  # A new bucket has no objects that a grant could expose.
+def _bucket_grant(name: str, replaced: bytes | None, snapshot: Snapshot) -> HeldGrant:
+    state = bucket_state(snapshot, name)
+    if state is None or state.bucket is None:
+        return HeldGrant(())
+    before = None if replaced is None else BUCKET.decode(replaced)
+    if before is None or state.bucket.bucket_id != before.bucket_id:
+        # A new bucket has no outdated objects, unless they come from a region that holds a grant.
+        # The earlier permissions are unknown, so the bucket stays private.
+        held = [
+            each for each in HELD_DOCUMENTS if relayed_holds(snapshot, state.changed.get(each, 0))
+        ]
+        awaited = _awaiting(document_timestamps(state, held))
+        return HeldGrant(awaited, name, dict.fromkeys(held) | _PRIVATE)
     documents = {
         each: before.configurations.get(each)
         for each in HELD_DOCUMENTS
         if before.configurations.get(each) != state.bucket.configurations.get(each)
     }
-    # Deleting and recreating a bucket removes its documents without changing their timestamps.
-    # The bucket's own timestamp may come from this merge, and then no region would claim the grant.
-    removed_hlc = removed_hlc_of(state, state.bucket)
-    timestamps = {max(state.changed.get(each, 0), removed_hlc) for each in documents}
-    return HeldGrant(_awaiting(timestamps), name, documents)
+    return HeldGrant(_awaiting(document_timestamps(state, documents)), name, documents)
 
 
 def _awaiting(timestamps: Iterable[int]) -> tuple[AwaitedChange, ...]:
     return tuple(AwaitedChange(hlc) for hlc in sorted(timestamps))
 
 
-def _with_progress(grant: HeldGrant, progress: Mapping[str, DeliveryProgress]) -> HeldGrant:
+def _with_progress(
+    grant: HeldGrant, progress: Mapping[str, DeliveryProgress], snapshot: Snapshot
+) -> HeldGrant:
     """Returns a grant without the changes whose predecessors have arrived."""
     complete = {region: each.complete_hlc(grant.bucket) for region, each in progress.items()}
     awaited = []
     for stored in grant.awaited:
+        if stored.is_lost:
+            awaited.append(stored)
+            continue
         claims = (
             AwaitedChange(stored.hlc, region, each.prerequisites[stored.hlc])
             for region, each in progress.items()
@@ -152,29 +180,34 @@ def _with_progress(grant: HeldGrant, progress: Mapping[str, DeliveryProgress]) -
         )
         # Two regions can use the same timestamp, and then the later prerequisite counts.
         change = max([stored, *claims], key=lambda each: (each.needs_hlc, each.region))
-        if change.region:  # A region without a report has been removed.
-            is_waiting = complete.get(change.region, change.needs_hlc) < change.needs_hlc
+        if change.region:
+            behind = [change.region] if complete.get(change.region, 0) < change.needs_hlc else []
+            relays = []
         else:
-            is_waiting = any(hlc < change.hlc for hlc in complete.values())
-        if is_waiting:
-            awaited.append(change)
+            behind = [region for region, hlc in complete.items() if hlc < change.hlc]
+            relays = list(relayed_holds(snapshot, change.hlc).values())
+        if behind or relays:
+            is_lost = any(each.is_lost for each in relays) or any(
+                region not in progress or progress[region].is_final for region in behind
+            )
+            awaited.append(msgspec.structs.replace(change, is_lost=is_lost))
     return msgspec.structs.replace(grant, awaited=tuple(awaited))
 
 
 def _release(transaction: Transaction) -> set[str]:
     """Releases the grants that need not wait any longer, and returns their buckets."""
-    progress, buckets = reported_progress(transaction), set()
-    for key, grant in held_grants(transaction).items():
-        updated = _with_progress(grant, progress)
-        _replace(key, grant, updated, transaction)
-        if grant.bucket and not updated.awaited:
-            buckets.add(grant.bucket)
-    return buckets
+    progress, stored = reported_progress(transaction), held_grants(transaction)
+    updated = {key: _with_progress(grant, progress, transaction) for key, grant in stored.items()}
+    return _store(stored, updated, transaction)
 
 
-def _override(command: Command, replaced: Replaced, transaction: Transaction) -> None:
-    """Discards the earlier values of what a local client has set or deleted since."""
-    for key, grant in held_grants(transaction).items():
+def _override(command: Command, replaced: Replaced, transaction: Transaction) -> set[str]:
+    """Discards the earlier values of what a local client has set or deleted since.
+
+    Returns the buckets whose grants have been released.
+    """
+    stored, updated = held_grants(transaction), {}
+    for key, grant in stored.items():
         documents = dict(grant.documents)
         if isinstance(command, PutBucketConfiguration) and command.bucket_name == grant.bucket:
             documents.pop(command.configuration, None)
@@ -184,15 +217,25 @@ def _override(command: Command, replaced: Replaced, transaction: Transaction) ->
             if (row.table, row.key) not in replaced
             or (row.table is not Table.ENTITIES and transaction.get(row.table, row.key) is not None)
         )
-        updated = msgspec.structs.replace(grant, documents=documents, rows=rows)
-        _replace(key, grant, updated, transaction)
+        updated[key] = msgspec.structs.replace(grant, documents=documents, rows=rows)
+    return _store(stored, updated, transaction)
 
 
-def _replace(key: bytes, grant: HeldGrant, updated: HeldGrant, transaction: Transaction) -> None:
-    if not updated.awaited or not (updated.documents or updated.rows):
-        transaction.delete(Table.META, key)
-    elif updated != grant:
-        transaction.put(Table.META, key, HELD_GRANT.encode(updated))
+def _store(
+    stored: Mapping[bytes, HeldGrant], updated: Mapping[bytes, HeldGrant], transaction: Transaction
+) -> set[str]:
+    """Stores the updated grants, and returns the buckets whose grants have been released."""
+    lost = {each.hlc for grant in updated.values() for each in grant.awaited if each.is_lost}
+    progress, buckets = reported_progress(transaction) if lost else {}, set()
+    for key, each in updated.items():
+        if (grant := without_replaced_changes(each, lost, transaction)) != each:
+            grant = _with_progress(grant, progress, transaction)
+        if not grant.awaited or not (grant.documents or grant.rows):
+            transaction.delete(Table.META, key)
+            buckets.add(grant.bucket)
+        elif grant != stored[key]:
+            transaction.put(Table.META, key, HELD_GRANT.encode(grant))
+    return buckets - {""}
 
 
 def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> None:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.ports.index import Table
+from rucket.state.authorization_epoch import HELD_GRANT_PREFIX
 from rucket.state.rows import JOINED_REGION_NAME, REJOIN_STREAM, ordered
 from rucket.store.backups.manifest import RowChunk
 from rucket.store.checkpoints.checkpoint_format import (
@@ -62,7 +63,7 @@ def split_into_chunks(batches: Iterable[list[TableRow]]) -> Iterator[list[TableR
     size_bytes = 0
     for batch in batches:
         for row in batch:
-            if row[0] in _EXCLUDED_TABLES and not _describes_origin(row):
+            if row[0] in _EXCLUDED_TABLES and not _is_needed_by_restore(row):
                 continue
             if rows and (
                 row[0] is not rows[0][0]
@@ -77,11 +78,13 @@ def split_into_chunks(batches: Iterable[list[TableRow]]) -> Iterator[list[TableR
         yield rows
 
 
-def _describes_origin(row: TableRow) -> bool:
-    """Returns whether a row shows a restore that the backed-up store has had peers."""
+def _is_needed_by_restore(row: TableRow) -> bool:
+    """Returns whether a row shows that the backed-up store has had peers, or holds a grant."""
     if row[0] is Table.STREAMS:
         return row[1].startswith(ordered(REJOIN_STREAM))
-    return row[0] is Table.META and row[1] == JOINED_REGION_NAME
+    return row[0] is Table.META and (
+        row[1] == JOINED_REGION_NAME or row[1].startswith(HELD_GRANT_PREFIX)
+    )
 
 
 def describe_chunk(rows: list[TableRow]) -> RowChunk:

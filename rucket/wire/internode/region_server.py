@@ -53,6 +53,7 @@ from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.geo.admission import admit_sender
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.grant_order import claimed_position
 from rucket.service.geo.incoming import RECEIVED_PREFIX, IncomingChanges
 from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.geo.watermarks import replicated_from_region
@@ -133,6 +134,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         reported = replicated_from_region(snapshot, context.settings.other_regions)
         replicated = replication_watermarks(snapshot)
         version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
+        claimed = claimed_position(snapshot, request.sender)
     return RegionHandshake(
         PROTOCOL_VERSION,
         context.settings.region,
@@ -143,6 +145,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         replicated,
         version,
         epoch,
+        claimed,
     )
 
 

@@ -18,6 +18,7 @@ from rucket.model.region_messages import (
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, authorize
 from rucket.service.commits import committed
+from rucket.service.geo.grant_order import claimed_position
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state import commands
@@ -133,7 +134,10 @@ class Link:
 
     def handshake(self, _name):
         version = cluster_version(self.receiver.site.index)
-        return RegionHandshake(PROTOCOL_VERSION, self.name, self.name, 0, cluster_version=version)
+        claimed = claimed_position(self.receiver.site.index, self.sender.name)
+        return RegionHandshake(
+            PROTOCOL_VERSION, self.name, self.name, 0, cluster_version=version, claimed=claimed
+        )
 
     async def send_changes(self, batch):
         if self.is_cut:

@@ -13,7 +13,6 @@ from rucket.model.imported_ids import IMPORTED
 from rucket.model.records import Retention
 from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import Requester
-from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.peers import Peer
@@ -213,17 +212,6 @@ async def test_the_job_list_shows_a_held_grant(sites):
     await link.deliver()
     await back.run_lane(1)
     assert not back.lane.job().holds()
-
-
-async def test_removing_a_region_releases_its_grants(sites):
-    eu, us, link = await pair(sites)
-    await eu.put("backlog")
-    await eu.configure(POLICY, public(""))
-    await link.run_lane()
-    assert not us.allows("secret")
-    settings = replace(us.site.gateway.settings, other_regions=(), region_rank=0)
-    await record_removal_of_peers(replace(us.site.gateway, settings=settings))
-    assert us.allows("secret")
 
 
 @each_release

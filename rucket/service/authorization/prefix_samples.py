@@ -15,12 +15,14 @@ from rucket.policy.bucket_policy import Effect, read_policy
 from rucket.policy.condition_keys import EXISTING_TAG
 from rucket.policy.identity_policy import read_identity_policy
 from rucket.policy.policy_conditions import lookup
+from rucket.service.authorization.earlier_states import states_of_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.model.records import BucketInfo
     from rucket.policy.bucket_policy import Statement
+    from rucket.policy.requester import NamedPolicy
     from rucket.service.authorization.decision import Access
 
 _FILLER: Final = "\udfff"
@@ -63,13 +65,15 @@ def relevant_statements(
     access: Access, bucket_arn: str, bucket: BucketInfo | None
 ) -> Iterator[tuple[str, Statement]]:
     """Yields each relevant statement, with the text that precedes the key in its resources."""
-    identity = access.requester.identity
-    policies = [policy for layer in access.requester.limits for policy in layer]
-    if identity is not None:
-        policies += filter(None, (*identity.policies, identity.boundary))
+    policies: list[NamedPolicy] = []
+    for requester in (access.requester, *access.requester.earlier):
+        policies += (policy for layer in requester.limits for policy in layer)
+        if (identity := requester.identity) is not None:
+            policies += filter(None, (*identity.policies, identity.boundary))
     for policy in policies:
         for statement in read_identity_policy(policy.document).statements:
             yield f"{bucket_arn}/", statement
-    if bucket is not None and POLICY in bucket.configurations:
-        for statement in read_policy(bucket.configurations[POLICY]).statements:
-            yield f"{bucket.name}/", statement
+    for state in () if bucket is None else states_of_bucket(bucket):
+        if POLICY in state.configurations:
+            for statement in read_policy(state.configurations[POLICY]).statements:
+                yield f"{state.name}/", statement

@@ -27,6 +27,7 @@ from rucket.service.authorization.trust_policy import trusts_service
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
+from rucket.service.identity.earlier_identities import in_earlier_states
 from rucket.service.identity.principals import resolve_role
 from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.service.sessions.delegations import (
@@ -308,9 +309,18 @@ def _ended(context: ServiceContext, delegation: Delegation) -> str:
 def _trusts_replication(
     context: ServiceContext, role: Delegation, bucket: BucketInfo, account_id: str
 ) -> bool:
-    document = context.index.read(lambda snapshot: trust_policy_of(snapshot, role.principal_id))
     source = {"aws:SourceArn": BUCKET_ARN_PREFIX + bucket.name, "aws:SourceAccount": account_id}
-    return document is not None and trusts_service(document, _SERVICE, source)
+
+    def trusts(state: ServiceContext) -> bool:
+        document = state.index.read(lambda snapshot: trust_policy_of(snapshot, role.principal_id))
+        return document is not None and trusts_service(document, _SERVICE, source)
+
+    try:
+        with context.index.snapshot() as snapshot:
+            earlier = in_earlier_states(context, snapshot, trusts)
+    except AccessDenied:
+        return False
+    return all(earlier) and trusts(context)
 
 
 def _bucket(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -12,6 +13,7 @@ from rucket.model.errors import AccessDenied
 from rucket.policy.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import PrincipalContext, claim_values
+from rucket.service.identity.earlier_identities import in_earlier_states, with_earlier
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
 from rucket.service.identity.service_key_permissions import user_id_of
 from rucket.service.identity.users import SERVICE_KEY_POLICY, find_credentials
@@ -80,21 +82,23 @@ def delegation_of_role(role: Requester, session_name: str) -> Delegation:
 
 
 def delegated_access(context: ServiceContext, delegation: Delegation) -> Access | None:
-    """Returns an `Access` without an action, or None if the identity is deleted or disabled."""
-    requester = _principal(context, delegation)
-    if requester is None or is_delegator_revoked(context, delegation):
+    """Returns an `Access` without an action, or None if the identity is deleted or disabled.
+
+    The result is also None while the grant that creates or enables the identity is held.
+    """
+    now_ms = context.clock.wall_ms()
+    find = partial(_requester, delegation=delegation, now_ms=now_ms)
+    if (current := find(context)) is None:
         return None
-    if name := delegation.temporary_role:
-        policies = resolve_grants(context, delegation.policy_ids, delegation.group_ids)
-        identity = Identity(name, "/", policies, is_role=True)
-        requester = replace(requester, name=name, is_root=False, identity=identity)
-    if requester.role_arn:
-        # With this kind of session, a bucket policy cannot waive the session policies.
-        session = Session(SessionKind.NARROWED, delegation.session_name, context.clock.wall_ms())
-        requester = replace(requester, session=session)
-    for layer in delegation.limits:
-        requester = requester.narrowed(*(NamedPolicy(*each) for each in layer))
-    now_s = str(context.clock.wall_ms() // 1000)
+    try:
+        with context.index.snapshot() as snapshot:
+            states = in_earlier_states(context, snapshot, find)
+    except AccessDenied:
+        return None
+    if None in states:
+        return None
+    requester = with_earlier(current, [each for each in states if each is not None])
+    now_s = str(now_ms // 1000)
     access = Access(requester, "", None, PrincipalContext(requester), owner_accounts={})
     return access.with_values(
         {
@@ -104,6 +108,23 @@ def delegated_access(context: ServiceContext, delegation: Delegation) -> Access 
             **dict(delegation.conditions),
         }
     )
+
+
+def _requester(context: ServiceContext, delegation: Delegation, now_ms: int) -> Requester | None:
+    requester = _principal(context, delegation)
+    if requester is None or is_delegator_revoked(context, delegation):
+        return None
+    if name := delegation.temporary_role:
+        policies = resolve_grants(context, delegation.policy_ids, delegation.group_ids)
+        identity = Identity(name, "/", policies, is_role=True)
+        requester = replace(requester, name=name, is_root=False, identity=identity)
+    if requester.role_arn:
+        # With this kind of session, a bucket policy cannot waive the session policies.
+        session = Session(SessionKind.NARROWED, delegation.session_name, now_ms)
+        requester = replace(requester, session=session)
+    for layer in delegation.limits:
+        requester = requester.narrowed(*(NamedPolicy(*each) for each in layer))
+    return requester
 
 
 def is_delegator_revoked(context: ServiceContext, delegation: Delegation) -> bool:

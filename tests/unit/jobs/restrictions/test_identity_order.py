@@ -16,49 +16,11 @@ from rucket.service.sessions.session_requests import SessionRequest
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.effects import ATTRIBUTE_EFFECTS, DOCUMENT_EFFECTS, ENTITY_EFFECTS
-from rucket.state.grants.held_grants import held_grants
-from tests.unit.jobs.restrictions.lanes import connected, deliver_all
+from tests.unit.jobs.restrictions.accounts import ADA, TEAM, Account, listing
+from tests.unit.jobs.restrictions.lanes import deliver_all
 from tests.unit.wire.iam_client import Iam, document, trusting
 
-ADA = {"UserName": "ada"}
-TEAM = {"GroupName": "team"}
 each_release = pytest.mark.parametrize("version", [6, 7])
-
-
-def listing(*kinds, effect="Allow"):
-    return document(effect, [f"iam:List{kind}" for kind in kinds])
-
-
-class Account:
-    """In two regions, ada lists users by her own policy and groups as a member of a group."""
-
-    async def create(self, sites, version=7):
-        self.eu, self.us = await connected(sites, "eu", "us", last_version=version)
-        self.link, self.admin = self.eu.links["us"], Iam(self.eu.site.gateway)
-        admin = self.admin
-        self.ada = await admin.new_user("ada", listing("Users"))
-        self.remote = self.ada.at(self.us.site.gateway)
-        self.key = {**ADA, "AccessKeyId": self.ada.key_id}
-        self.policy = await admin.new_policy("groups", listing("Groups"))
-        await admin.CreateGroup(**TEAM)
-        await admin.AttachGroupPolicy(**TEAM, PolicyArn=self.policy)
-        await admin.AddUserToGroup(**TEAM, **ADA)
-        await self.start_backlog()
-        assert await self.remote.may_list() == {"Users", "Groups"}
-        return self
-
-    async def start_backlog(self):
-        await deliver_all(self.eu, self.us)
-        await self.eu.delete("secret")
-        await self.eu.put("secret")
-
-    async def assert_listings(self, early, late):
-        await self.link.run_lane()
-        assert await self.remote.may_list() == early
-        await self.link.deliver()
-        assert await self.remote.may_list() == late
-        assert not held_grants(self.us.site.index)
-        assert self.us.site.problems() == []
 
 
 REVOCATIONS = {

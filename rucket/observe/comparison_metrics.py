@@ -1,4 +1,4 @@
-"""Metrics for the comparison of regions (`rucket.jobs.region_comparison`)."""
+"""Metrics for the comparison of regions (`rucket.jobs.regions.comparison`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Metrics for object data that a region has lost (`rucket.jobs.region_refetch`)."""
+"""Metrics for object data that a region has lost (`rucket.jobs.regions.refetch`)."""
 
 from __future__ import annotations
 

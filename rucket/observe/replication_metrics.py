@@ -13,7 +13,7 @@ _STATES: Final = ("following", "filling", "waiting", "unreachable", "refused")
 
 
 class RegionMetrics:
-    """Metrics for the replication streams to other regions (`rucket.jobs.region_replication`)."""
+    """Metrics for the replication streams to other regions (`rucket.jobs.regions.replication`)."""
 
     def __init__(self) -> None:
         self._sent = counter(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.jobs.region_refetch.fetcher import CONCURRENCY, RefetchJob
-from rucket.jobs.region_refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
-from rucket.jobs.region_refetch.watch import LossWatch
+from rucket.jobs.regions.refetch.fetcher import CONCURRENCY, RefetchJob
+from rucket.jobs.regions.refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
+from rucket.jobs.regions.refetch.watch import LossWatch
 from rucket.jobs.throttle import Throttle
 from rucket.observe.refetch_metrics import RefetchMetrics
 from rucket.service.geo.refetch.fetching import VersionFetcher

@@ -11,11 +11,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.daemon.wiring.listeners import serve_nodes
-from rucket.jobs.region_comparison import RegionComparison
-from rucket.jobs.region_replication import RegionStream, StreamPorts
-from rucket.jobs.region_window import REQUEST_COUNT_MAX
+from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
-from rucket.jobs.restrictions.lane import RestrictionLane
+from rucket.jobs.regions.replication import RegionStream, StreamPorts
+from rucket.jobs.regions.restrictions.lane import RestrictionLane
+from rucket.jobs.regions.window import REQUEST_COUNT_MAX
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name

@@ -12,8 +12,8 @@ not overtake:
     A user, access key or other entity   All changes
 
 Every change also waits for earlier changes to its bucket, and to users and entities. A new version
-does not wait for those that the restriction lane has announced (`rucket.jobs.restrictions`), unless
-its bucket was deleted. Otherwise, one new user would stop all objects behind a large transfer.
+does not wait for those that the restriction lane has announced, unless its bucket was deleted.
+Otherwise, one new user would stop all objects behind a large transfer.
 
 A deletion waits for all versions, because any of them may be a copy of the deleted data. There are
 two exceptions, without which common workloads would need a round trip for each object. The source

@@ -17,7 +17,7 @@ from rucket.jobs.event_delivery import STREAM, EventDelivery
 from rucket.jobs.history import expire_history
 from rucket.jobs.log_follower import FollowerPorts, LogFollower
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.region_replication import RegionStream, StreamPorts
+from rucket.jobs.regions.replication import RegionStream, StreamPorts
 from rucket.model.configurations import (
     LOGGING,
     POLICY,

@@ -15,7 +15,11 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.jobs import history, region_handshakes, region_queue, region_replication, region_window
+from rucket.jobs import history
+from rucket.jobs.regions import handshakes as region_handshakes
+from rucket.jobs.regions import queue as region_queue
+from rucket.jobs.regions import replication as region_replication
+from rucket.jobs.regions import window as region_window
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.geo import full_sync, outgoing, sending
 from rucket.service.geo.comparison import ranges

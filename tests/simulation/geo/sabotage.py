@@ -7,8 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rucket.jobs import history
-from rucket.jobs.region_queue import ChangeQueue
-from rucket.jobs.region_replication import RegionStream
+from rucket.jobs.regions.queue import ChangeQueue
+from rucket.jobs.regions.replication import RegionStream
 from rucket.model.region_messages import BatchResponse, Result
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.watermarks import replicated_from_region

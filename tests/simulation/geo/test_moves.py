@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from rucket.jobs import region_window
+from rucket.jobs.regions import window as region_window
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo import renames, sending
 from rucket.service.geo.outgoing import OutgoingChanges

@@ -9,7 +9,7 @@ from rucket.cluster.log import snapshot_install
 from rucket.daemon.wiring import checkpoints
 from rucket.jobs import key_rotation, lifecycle_holds
 from rucket.jobs.garbage import GarbageCollector
-from rucket.jobs.region_comparison import RegionComparison
+from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.region_messages import SentVersion
 from rucket.service.admin import master_keys

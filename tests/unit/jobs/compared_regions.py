@@ -8,7 +8,7 @@ from inspect import isawaitable
 
 import msgspec
 
-from rucket.jobs.region_comparison import RegionComparison
+from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
 from rucket.model.comparison_messages import CompareReply, CompareRequest
 from rucket.model.errors import RegionUnreachableError

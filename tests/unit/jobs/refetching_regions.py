@@ -6,9 +6,9 @@ import hashlib
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from rucket.jobs.region_refetch.fetcher import RefetchJob
-from rucket.jobs.region_refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
-from rucket.jobs.region_refetch.watch import LossWatch
+from rucket.jobs.regions.refetch.fetcher import RefetchJob
+from rucket.jobs.regions.refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
+from rucket.jobs.regions.refetch.watch import LossWatch
 from rucket.model.records import Content, Extent, PartSummary
 from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption

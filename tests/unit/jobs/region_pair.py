@@ -6,7 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
-from rucket.jobs.region_replication import RegionStream, StreamPorts
+from rucket.jobs.regions.replication import RegionStream, StreamPorts
 from rucket.model.errors import (
     CommitUnknownError,
     LogPositionLostError,

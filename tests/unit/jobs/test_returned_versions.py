@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.jobs.region_changes import read_changes
+from rucket.jobs.regions.changes import read_changes
 from rucket.model.records import Content, StreamPosition, Tombstone, VersionName
 from rucket.state import commands
 from rucket.state.changes import VersionChange

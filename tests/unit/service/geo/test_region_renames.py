@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec import structs
 
-from rucket.jobs.region_changes import read_changes
+from rucket.jobs.regions.changes import read_changes
 from rucket.model.records import Content, Extent, StreamPosition
 from rucket.model.region_messages import Result
 from rucket.ports.log import LogEntry

@@ -12,7 +12,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.jobs.region_queue import ChangeQueue
+from rucket.jobs.regions.queue import ChangeQueue
 from rucket.model.errors import CorruptionError, OperatingError, RegionRejectedError
 from rucket.model.feature_versions import PENDING_FROM_VERSION
 from rucket.model.region_messages import SentVersion
@@ -33,7 +33,7 @@ from rucket.state.rules.stream_rules import stream_note
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.region_link import Link
+    from rucket.jobs.regions.link import Link
     from rucket.ports.index import Snapshot
     from rucket.service.geo.outgoing import OutgoingBatch
     from rucket.service.geo.pending import PendingVersion

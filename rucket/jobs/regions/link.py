@@ -6,7 +6,7 @@ import math
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.region_window import LinkWindow
+from rucket.jobs.regions.window import LinkWindow
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.service.geo.early_changes import without_later_grants
@@ -15,10 +15,10 @@ from rucket.state.cluster_version import cluster_version
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from rucket.jobs.region_handshakes import Handshakes
-    from rucket.jobs.region_ports import StreamPorts
-    from rucket.jobs.region_status import StreamStatus
-    from rucket.jobs.region_window import Reservation, Traffic
+    from rucket.jobs.regions.handshakes import Handshakes
+    from rucket.jobs.regions.ports import StreamPorts
+    from rucket.jobs.regions.status import StreamStatus
+    from rucket.jobs.regions.window import Reservation, Traffic
     from rucket.model.region_messages import Batch
     from rucket.ports.tasks import Promise
     from rucket.state.changes import Change

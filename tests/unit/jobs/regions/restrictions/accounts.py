@@ -1,7 +1,7 @@
 """An account whose user works in two in-memory regions."""
 
 from rucket.state.grants.held_grants import held_grants
-from tests.unit.jobs.restrictions.lanes import connected, deliver_all
+from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all
 from tests.unit.wire.iam_client import Iam, document
 
 ADA = {"UserName": "ada"}

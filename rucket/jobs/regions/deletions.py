@@ -21,7 +21,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.jobs.region_changes import read_changes
+from rucket.jobs.regions.changes import read_changes
 from rucket.model.errors import RegionRejectedError
 from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyRequest, ObjectRef
 from rucket.model.records import NULL_VERSION
@@ -40,9 +40,9 @@ from rucket.state.tombstones import decode_history_key
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rucket.jobs.region_changes import ChangedRows
-    from rucket.jobs.region_handshakes import Handshakes
-    from rucket.jobs.region_ports import StreamPorts
+    from rucket.jobs.regions.changes import ChangedRows
+    from rucket.jobs.regions.handshakes import Handshakes
+    from rucket.jobs.regions.ports import StreamPorts
     from rucket.model.records import ObjectMetadata, StreamPosition, VersionName
     from rucket.state.changes import Change
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from typing_extensions import override
 
-from rucket.jobs.region_link import AbandonedError
-from rucket.jobs.region_window import Traffic
+from rucket.jobs.regions.link import AbandonedError
+from rucket.jobs.regions.window import Traffic
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
@@ -22,8 +22,8 @@ from rucket.service.geo.sending import PieceSender, send_in_pieces
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from rucket.jobs.region_link import Link
-    from rucket.jobs.region_window import Reservation
+    from rucket.jobs.regions.link import Link
+    from rucket.jobs.regions.window import Reservation
     from rucket.ports.tasks import Task
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch
     from rucket.service.geo.pending import PendingVersion

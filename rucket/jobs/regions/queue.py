@@ -6,7 +6,7 @@
                      ├──> small ─────┼── WANTED ──> small, medium (one request) or large (pieces)
                      └──> offers ────┘
 
-`rucket.service.geo.send_order` decides when a change may start, and `rucket.jobs.region_window`
+`rucket.service.geo.send_order` decides when a change may start, and `rucket.jobs.regions.window`
 decides how much is in flight. A queue holds only the names of changes. Rows and data are read once
 the window has admitted a request, so memory does not depend on the backlog.
 
@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from rucket.jobs.region_link import AbandonedError
-from rucket.jobs.region_pieces import WindowedPieces
-from rucket.jobs.region_window import REQUEST_COUNT_MAX, Traffic
+from rucket.jobs.regions.link import AbandonedError
+from rucket.jobs.regions.pieces import WindowedPieces
+from rucket.jobs.regions.window import REQUEST_COUNT_MAX, Traffic
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
 from rucket.model.region_messages import Result
@@ -36,7 +36,7 @@ from rucket.state.changes import VersionChange
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.region_link import Link
+    from rucket.jobs.regions.link import Link
     from rucket.model.region_messages import BatchResponse
     from rucket.service.geo.outgoing import OutgoingBatch
     from rucket.service.geo.pending import PendingVersion

@@ -4,8 +4,8 @@ import asyncio
 import json
 from dataclasses import replace
 
-from rucket.jobs.region_ports import StreamPorts
-from rucket.jobs.restrictions.lane import RestrictionLane
+from rucket.jobs.regions.ports import StreamPorts
+from rucket.jobs.regions.restrictions.lane import RestrictionLane
 from rucket.model.errors import AccessDenied, LogPositionLostError, RegionUnreachableError
 from rucket.model.records import Content, StreamPosition
 from rucket.model.region_messages import (

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from rucket.jobs.restrictions import outbox
+from rucket.jobs.regions.restrictions import outbox
 from rucket.model import configurations as documents
 from rucket.model.configurations import BucketPlacement, PublicAccessBlock, encode_configuration
 from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress
@@ -27,7 +27,7 @@ from rucket.state.grants.holding import EARLIER_STATES_MAX
 from rucket.state.object_versions import name_of
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state
-from tests.unit.jobs.restrictions.lanes import OWNER, connected, deliver_all, public
+from tests.unit.jobs.regions.restrictions.lanes import OWNER, connected, deliver_all, public
 
 POLICY = documents.POLICY
 BLOCK = encode_configuration(PublicAccessBlock(*[True] * 4))

@@ -20,7 +20,7 @@ from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
-    from rucket.jobs.region_ports import StreamPorts
+    from rucket.jobs.regions.ports import StreamPorts
     from rucket.model.region_messages import RegionHandshake
 
 _CLOCK_SKEW_NOISE_MS: Final = 100

@@ -17,8 +17,8 @@ from rucket.state.rules.stream_rules import stream_note
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.jobs.region_handshakes import Handshakes
-    from rucket.jobs.region_ports import StreamPorts
+    from rucket.jobs.regions.handshakes import Handshakes
+    from rucket.jobs.regions.ports import StreamPorts
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
 

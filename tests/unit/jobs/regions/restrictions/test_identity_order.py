@@ -16,8 +16,8 @@ from rucket.service.sessions.session_requests import SessionRequest
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.effects import ATTRIBUTE_EFFECTS, DOCUMENT_EFFECTS, ENTITY_EFFECTS
-from tests.unit.jobs.restrictions.accounts import ADA, TEAM, Account, listing
-from tests.unit.jobs.restrictions.lanes import deliver_all
+from tests.unit.jobs.regions.restrictions.accounts import ADA, TEAM, Account, listing
+from tests.unit.jobs.regions.restrictions.lanes import deliver_all
 from tests.unit.wire.iam_client import Iam, document, trusting
 
 each_release = pytest.mark.parametrize("version", [6, 7])

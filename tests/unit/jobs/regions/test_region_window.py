@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.jobs.region_window import INITIAL_SIZE_BYTES, SIZE_BYTES_MAX, LinkWindow, Traffic
+from rucket.jobs.regions.window import INITIAL_SIZE_BYTES, SIZE_BYTES_MAX, LinkWindow, Traffic
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from tests.unit.fakes import Node
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.jobs.region_changes import read_changes
-from rucket.jobs.restrictions.rescans import changed_settings, changed_versions
+from rucket.jobs.regions.changes import read_changes
+from rucket.jobs.regions.restrictions.rescans import changed_settings, changed_versions
 from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.model.records import UNDECODABLE, Hlc, Record, StreamPosition
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange

@@ -9,7 +9,7 @@ import zlib
 import msgspec
 import pytest
 
-from rucket.jobs.region_refetch import scans
+from rucket.jobs.regions.refetch import scans
 from rucket.model.comparison_messages import CompareRequest, StatusQuery
 from rucket.model.encryption import SSE_C
 from rucket.model.errors import InvalidRequest, RegionRejectedError

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.jobs.region_replication import RegionStream, StreamPorts
+from rucket.jobs.regions.replication import RegionStream, StreamPorts
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.model.errors import LogPositionLostError, RegionUnreachableError
 from rucket.model.records import Content, StreamPosition

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.jobs.restrictions.outbox import LaneProgress, Outbox
+from rucket.jobs.regions.restrictions.outbox import LaneProgress, Outbox
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
@@ -41,8 +41,8 @@ from rucket.state.rules.stream_rules import stream_note, stream_position
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.region_ports import StreamPorts
-    from rucket.jobs.restrictions.outbox import Origin
+    from rucket.jobs.regions.ports import StreamPorts
+    from rucket.jobs.regions.restrictions.outbox import Origin
     from rucket.model.grant_order import DeliveryProgress, GrantOrder
     from rucket.model.holds import Hold
     from rucket.model.records import StreamPosition

@@ -1,17 +1,17 @@
 """The replication stream that sends every local change to another region at least once.
 
 The stream reads the applied log records after its position, deduplicates the changed rows, and
-queues them (`rucket.jobs.region_queue`). The queue sends the current state of those rows in the
+queues them (`rucket.jobs.regions.queue`). The queue sends the current state of those rows in the
 background. The position before the oldest unfinished change is committed every second, so that a
 new leader can resume.
 
 After any failure, the stream returns to the committed position and retries indefinitely.
-`rucket.jobs.region_status` describes its states.
+`rucket.jobs.regions.status` describes its states.
 
 If there is no position yet or the log has been truncated past it, a full sync runs concurrently
 (`rucket.service.geo.full_sync`). The position advances past a change only after the other region
 has received the change, or after a durable record obliges the stream to send it later. An
-unreadable version is recorded as pending (`rucket.jobs.region_retries`). An entity that the other
+unreadable version is recorded as pending (`rucket.jobs.regions.retries`). An entity that the other
 region does not support yet is withheld, and all entities are sent after that region's upgrade.
 """
 
@@ -25,15 +25,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from rucket.jobs.region_changes import ChangedRows, read_changes
-from rucket.jobs.region_deletions import DeletionsAhead
-from rucket.jobs.region_filling import Filling
-from rucket.jobs.region_handshakes import Handshakes
-from rucket.jobs.region_link import Link
-from rucket.jobs.region_ports import StreamPorts
-from rucket.jobs.region_retries import Retries
-from rucket.jobs.region_status import Phase, StreamStatus
-from rucket.jobs.region_withholding import Withholding
+from rucket.jobs.regions.changes import ChangedRows, read_changes
+from rucket.jobs.regions.deletions import DeletionsAhead
+from rucket.jobs.regions.filling import Filling
+from rucket.jobs.regions.handshakes import Handshakes
+from rucket.jobs.regions.link import Link
+from rucket.jobs.regions.ports import StreamPorts
+from rucket.jobs.regions.retries import Retries
+from rucket.jobs.regions.status import Phase, StreamStatus
+from rucket.jobs.regions.withholding import Withholding
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import (
@@ -67,7 +67,7 @@ from rucket.state.rules.stream_rules import stream_note, stream_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.region_queue import ChangeQueue
+    from rucket.jobs.regions.queue import ChangeQueue
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
     from rucket.service.geo.stream_notes import StreamState
@@ -94,7 +94,7 @@ class RegionStream:
     """Sends changes to another region.
 
     Args:
-        wait_for_lane: Gives the lane for restrictions a head start (`rucket.jobs.restrictions`).
+        wait_for_lane: Gives the lane (`rucket.jobs.regions.restrictions`) a head start.
 
     Attributes:
         name: The stream name under which the position is stored.

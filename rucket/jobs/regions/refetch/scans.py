@@ -22,7 +22,7 @@ import msgspec
 from typing_extensions import override
 
 from rucket.jobs.blob_scrubbing import verify_blob
-from rucket.jobs.region_refetch.fetcher import POLL_INTERVAL_S
+from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.throttle import Pacer
 from rucket.model.comparison_messages import KeyRange, Section

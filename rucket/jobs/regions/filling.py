@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.jobs.region_changes import has_later_bucket_deletion
+from rucket.jobs.regions.changes import has_later_bucket_deletion
 from rucket.state.changes import BucketChange
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.region_ports import StreamPorts
-    from rucket.jobs.region_queue import ChangeQueue
+    from rucket.jobs.regions.ports import StreamPorts
+    from rucket.jobs.regions.queue import ChangeQueue
     from rucket.service.geo.full_sync import FullSync
     from rucket.state.changes import Change
 

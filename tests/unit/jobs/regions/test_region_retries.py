@@ -113,7 +113,7 @@ async def test_a_hidden_version_stays_pending_only_if_its_data_can_return(size_b
 
 
 async def test_versions_that_remain_unreadable_do_not_starve_the_others(monkeypatch):
-    monkeypatch.setattr("rucket.jobs.region_retries._RETRIED_PER_PAGE", 100)
+    monkeypatch.setattr("rucket.jobs.regions.retries._RETRIED_PER_PAGE", 100)
     async with synced_pair() as pair:
         for number in range(250):
             pair.put(str(number))

@@ -22,7 +22,7 @@ from rucket.service.geo.stream_notes import STATE_KEY, StreamState
 from rucket.state.commands import StreamNote
 
 if TYPE_CHECKING:
-    from rucket.jobs.region_ports import StreamPorts
+    from rucket.jobs.regions.ports import StreamPorts
     from rucket.model.records import StreamPosition
 
 _logger = logging.getLogger(__name__)

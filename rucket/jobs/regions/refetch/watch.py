@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from typing import TYPE_CHECKING, NoReturn
 
-from rucket.jobs.region_refetch.fetcher import POLL_INTERVAL_S
+from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from rucket.model.refetch_messages import CheckRequest

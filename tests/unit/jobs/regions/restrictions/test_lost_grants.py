@@ -17,8 +17,8 @@ from rucket.service.geo.grant_order import forget_removed_regions
 from rucket.service.sessions.delegations import delegated_access
 from rucket.state.grants.held_grants import held_grants
 from rucket.state.outcomes import RecentOutcomes
-from tests.unit.jobs.restrictions.accounts import ADA, Account, listing
-from tests.unit.jobs.restrictions.lanes import connected, deliver_all, public
+from tests.unit.jobs.regions.restrictions.accounts import ADA, Account, listing
+from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public
 
 
 def take_snapshot(region):

@@ -21,6 +21,7 @@
         ├── StorageFullError     a device is out of space
         ├── DeviceError          a read or write failed
         │   └── DeviceUnavailableError   no usable device (clients can retry)
+        │       ├── DeviceForgottenError the device was declared permanently lost
         │       ├── DeviceHungError      the device is unresponsive, so no I/O was attempted
         │       └── WriteQuorumError     too few nodes accepted a blob
         ├── OverloadedError      a queue is full and the request was not executed
@@ -542,6 +543,10 @@ class DeviceError(OperatingError):
 
 class DeviceUnavailableError(DeviceError):
     """A blob device is lost, or no device accepts blobs. Other requests are unaffected."""
+
+
+class DeviceForgottenError(DeviceUnavailableError):
+    """A blob was on a device that an operator has declared permanently lost."""
 
 
 class ClusterRequiredError(DeviceUnavailableError):

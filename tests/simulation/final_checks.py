@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.jobs.garbage import remove_orphans
-from rucket.model.errors import CorruptionError
+from rucket.model.errors import CorruptionError, DeviceForgottenError
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
@@ -70,7 +70,7 @@ def check_rows(gateway: ServiceContext, may_be_lost: Collection[BlobId] = ()) ->
     for blob_id, (_, size_bytes) in needed.items():
         try:
             _check_blob(gateway.blobs, BlobId(blob_id), size_bytes)
-        except (RowsDisagreeError, CorruptionError) as error:
+        except (RowsDisagreeError, CorruptionError, DeviceForgottenError) as error:
             if BlobId(blob_id) not in may_be_lost:
                 raise RowsDisagreeError(f"blob {blob_id.hex()} is lost: {error}") from error
             lost.add(blob_id)

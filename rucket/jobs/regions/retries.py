@@ -13,7 +13,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.jobs.regions.queue import ChangeQueue
-from rucket.model.errors import CorruptionError, OperatingError, RegionRejectedError
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceForgottenError,
+    OperatingError,
+    RegionRejectedError,
+)
 from rucket.model.feature_versions import PENDING_FROM_VERSION
 from rucket.model.region_messages import SentVersion
 from rucket.service.geo.delivery import MERGED
@@ -223,7 +228,7 @@ class Retries:
         try:
             for piece in pieces_of(content):
                 await ports.tasks.run_blocking(ports.outgoing.read_range, *piece)
-        except (CorruptionError, FileNotFoundError) as error:
+        except (CorruptionError, DeviceForgottenError, FileNotFoundError) as error:
             if await ports.tasks.run_blocking(ports.outgoing.reread, pending.change) != content:
                 return False
             _logger.warning(

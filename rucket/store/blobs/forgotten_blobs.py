@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from typing_extensions import override
 
-from rucket.model.errors import DeviceUnavailableError
+from rucket.model.errors import DeviceForgottenError, DeviceUnavailableError
 from rucket.store.blobs.blob_ids import blob_origin
 from rucket.store.blobs.node_blobs import AdoptingBlobs
 
@@ -47,7 +47,7 @@ class ForgottenBlobs(AdoptingBlobs):
     @override
     def open(self, blob_id: BlobId) -> NoReturn:
         if self.may_have_stored(blob_id):
-            raise DeviceUnavailableError(
+            raise DeviceForgottenError(
                 f"blob {blob_id.hex()} was on device {self._number}, which was declared lost with "
                 "`rucket admin device forget`"
             )

@@ -10,6 +10,7 @@ from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_confi
 from rucket.model.errors import (
     CommitUnknownError,
     CorruptionError,
+    DeviceForgottenError,
     DeviceUnavailableError,
     OverloadedError,
     RegionUnreachableError,
@@ -98,7 +99,11 @@ async def test_every_node_reports_a_pending_version_until_it_is_deleted():
 
 
 @each_size
-@pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
+@pytest.mark.parametrize(
+    "error",
+    [*ERRORS, DeviceForgottenError("the device is gone")],
+    ids=lambda error: type(error).__name__,
+)
 async def test_a_hidden_version_stays_pending_only_if_its_data_can_return(size_bytes, error):
     async with synced_pair() as pair:
         row = msgspec.structs.replace(metadata(size_bytes=size_bytes), home_region="us")

@@ -42,6 +42,7 @@ CASES: Final[dict[str, Callable[[Server], Awaitable[None]]]] = {
     JobName.BUCKET_REPLICATION: stream_cases.bucket_replication,
     JobName.REPLICATION_TARGETS: stream_cases.replication_targets,
     JobName.REGION_COMPARISON: stream_cases.region_comparison,
+    JobName.REGION_REFETCH: stream_cases.region_refetch,
     JobName.REGION_REPLICATION: stream_cases.region_replication,
     JobName.REPAIR: cluster_cases.refill,
     JobName.SURPLUS: cluster_cases.surplus,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -53,10 +54,12 @@ from rucket.state.commands import Audited, CreateBucket, encode_command
 from rucket.state.rows import find_object
 from rucket.state.tombstones import put_tombstone
 from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
+from rucket.store.index.sqlite_index import SqliteIndex
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, key_of
 from tests.benchmarks.region_comparison import equal_regions
 from tests.unit.jobs.access_log_fakes import POLICY as DELIVERY_POLICY
 from tests.unit.jobs.access_log_fakes import Counts
+from tests.unit.jobs.refetching_regions import regions_with_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -231,6 +234,26 @@ async def history(server: Server) -> None:
             put_tombstone(transaction, "bucket", key_of(number), NULL_VERSION, Tombstone(0, "a"))
     with server.measured():
         assert await expire_history(server.later, 0) == server.count
+
+
+async def region_refetch(server: Server) -> None:
+    """Finds that all data of a region is lost, and fetches it from the other region."""
+
+    def open_index(name: str) -> SqliteIndex:
+        return server.stack.enter_context(closing(SqliteIndex(str(server.root / name), OsDisk())))
+
+    async with regions_with_bucket(open_index=open_index) as (deployment, eu, us):
+        for number in range(server.count):
+            await eu.upload(f"key-{number}", bytes(20_000))
+        assert (await eu.verify()).result == "equal"
+        eu.blobs.blobs.clear()
+        with server.measured():
+            await us.verify()
+            for _ in range(server.count):
+                if len(eu.blobs.blobs) == server.count:
+                    break
+                await deployment.run(1)
+        assert len(eu.blobs.blobs) == server.count
 
 
 async def region_comparison(server: Server) -> None:

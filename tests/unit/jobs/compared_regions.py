@@ -87,7 +87,7 @@ class Region:
 
     @property
     def bucket(self):
-        return find_bucket(self.index, "bucket")
+        return self.index.read(lambda rows: find_bucket(rows, "bucket"))
 
     async def put(self, key, content=None, **fields):
         row = msgspec.structs.replace(metadata(), **fields), content or Content(b"x")

@@ -125,14 +125,14 @@ class RefetchingDeployment(Deployment):
 
 
 @asynccontextmanager
-async def regions_with_bucket(names=("eu", "us"), encrypted=(), versioning=""):
+async def regions_with_bucket(names=("eu", "us"), encrypted=(), versioning="", open_index=None):
     """Yields a new deployment, followed by each of its regions."""
     deployment = RefetchingDeployment(())
     deployment.regions = {name: RefetchingRegion(deployment, name) for name in names}
     regions = list(deployment.regions.values())
     try:
         for number, region in enumerate(regions):
-            await region.start_empty()
+            await region.start_empty(open_index and open_index(region.name))
             region.equip(number, region.name in encrypted)
             region.restart()
         await regions[0].commit(CreateBucket, "bucket", OWNER_ID, versioning=versioning)

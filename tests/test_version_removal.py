@@ -18,6 +18,7 @@ _ROWS = "state/object_versions.py"
 
 _CALLERS = {
     "remove_version": {"state/version_removal.py:revise_version"},
+    "overwrite_current": {"state/version_removal.py:revise_version"},
     "rewrite_version": {
         "state/version_removal.py:revise_version",
         f"{_ROWS}:replace_metadata",  # It asserts that the lock is unchanged.

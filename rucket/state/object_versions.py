@@ -113,6 +113,21 @@ def put_newest(
     counts.write()
 
 
+def overwrite_current(
+    transaction: Transaction,
+    bucket_id: int,
+    key: str,
+    old: ObjectMetadata,
+    new: Version,
+    statistics: BucketStatistics,
+) -> None:
+    """Replaces an object in an unversioned bucket. Only `revise_version` may call this."""
+    counts = _Counts(transaction, bucket_id, statistics)
+    counts.remove_current(old)
+    _put_current(transaction, bucket_id, key, new, counts)
+    counts.write()
+
+
 def newest_version(
     snapshot: Snapshot, bucket_id: int, key: str, statistics: BucketStatistics
 ) -> Version | None:

@@ -241,7 +241,7 @@ _OBJECT_BASE_FIELD_COUNT = ObjectMetadata.__struct_fields__.index("arrived_hlc")
 
 def _stored_fields(metadata: ObjectMetadata) -> tuple[object, ...]:
     values = msgspec.structs.astuple(metadata)
-    is_extended = any(values[_OBJECT_BASE_FIELD_COUNT:])
+    is_extended = metadata.arrived_hlc or metadata.move is not None
     return values if is_extended else values[:_OBJECT_BASE_FIELD_COUNT]
 
 

@@ -34,7 +34,13 @@ from rucket.state.lock_history import (
     with_lock_history,
     with_retention,
 )
-from rucket.state.object_versions import find_version, put_newest, remove_version, rewrite_version
+from rucket.state.object_versions import (
+    find_version,
+    overwrite_current,
+    put_newest,
+    remove_version,
+    rewrite_version,
+)
 from rucket.state.outcomes import Rejected
 from rucket.state.references import acquire
 from rucket.state.rows import find_object_with_content, find_statistics
@@ -72,9 +78,15 @@ class Mirror(NamedTuple):
 
 
 class Overwrite(NamedTuple):
-    """A write or a rename takes the place of a null version, or a hidden version expires."""
+    """A write or a rename takes the place of a null version, or a hidden version expires.
+
+    Attributes:
+        successor: The object that takes over the row in an unversioned bucket, and the bucket's
+            counters. Most overwrites are of this kind, and need to write the row only once.
+    """
 
     now_ms: int
+    successor: tuple[Version, BucketStatistics] | None = None
 
 
 class Displacement(NamedTuple):
@@ -112,7 +124,10 @@ def revise_version(
     if refusal is not None:
         return refusal
     if new is None:
-        remove_version(transaction, *place, old)
+        if isinstance(grounds, Overwrite) and grounds.successor is not None:
+            overwrite_current(transaction, *place, old[0], *grounds.successor)
+        else:
+            remove_version(transaction, *place, old)
         return None
     if isinstance(grounds, Request | Mirror) and checks_removals(transaction):
         new = _with_recorded_change(old[0], new, grounds)
@@ -180,8 +195,11 @@ def write_newest(
     if statistics.versioning:
         is_null = new[0].is_null_version
         replaced = find_version(transaction, *place, NULL_VERSION) if is_null else None
+    is_in_place = not statistics.versioning and not new[0].is_delete_marker
     if replaced is not None:
-        overwrite = Overwrite(physical_ms_of(removal.hlc))
+        overwrite = Overwrite(
+            physical_ms_of(removal.hlc), (new, statistics) if is_in_place else None
+        )
         if refusal := revise_version(transaction, place, replaced, None, overwrite):
             return refusal
     # Acquire first, because the new version may share blobs with the version that it replaces.
@@ -189,6 +207,8 @@ def write_newest(
         acquire(unreferenced, transaction)
     if replaced is not None:
         removal.release_content(replaced[1], replaced[0].version_id)
+        if is_in_place:
+            return None
         current = find_object_with_content(transaction, *place) if statistics.versioning else None
         counted = find_statistics(transaction, place[0])
         assert counted is not None, "every bucket has counters"

@@ -13,6 +13,7 @@ cannot be merged at all is refused.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -26,7 +27,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import DeleteObject, NoteStream, StreamNote
+from rucket.state.commands import DeleteObject, NoteStream, PutObject, StreamNote
 from rucket.state.restore_notes import (
     REGION_KEY,
     is_restored_region,
@@ -131,7 +132,7 @@ class DetachedCommits(Commits):
     @override
     async def commit(self, command: Record) -> Record:
         if "region" in command.__struct_fields__:
-            region = self._index.read(lambda snapshot: self._region_for(snapshot, command))
+            region = self._index.read(partial(self._region_for, command=command))
             if region:
                 command = msgspec.structs.replace(command, region=region)
         return await self._commits.commit(command)
@@ -141,7 +142,9 @@ class DetachedCommits(Commits):
             return stored
         # A restore writes its note before any bucket or user, which advance the epoch. Unlike the
         # note, the epoch is cached, so an ordinary write opens no snapshot here.
-        if (epoch := authorization_epoch(snapshot)) != self._checked_epoch:
+        # `apply` rejects a command whose own epoch is stale, so that epoch is as good as a read.
+        epoch = command.authorization_epoch if isinstance(command, PutObject) else 0
+        if (epoch := epoch or authorization_epoch(snapshot)) != self._checked_epoch:
             self._is_restored, self._checked_epoch = is_restored_region(snapshot), epoch
         # The lifecycle rules in a backup may be outdated, so rejoining must undo their deletions.
         is_expiration = isinstance(command, DeleteObject) and command.expiration is not None

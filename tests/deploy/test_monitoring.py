@@ -39,6 +39,12 @@ NOT_PROVOKED: Final = {
     "rucket_role_trusts_any_repository": "needs a role that only earlier releases could store",
     "rucket_storage_device_undrainable": "is only there for a device that is being drained",
     'up{job="rucket", pod!=""}': "exists only in Kubernetes",
+    **{
+        selector: "begins with the first hold for such a reason"
+        for alert in queries.alerts()
+        for selector in queries.selectors(alert.expression)
+        if selector.startswith("rucket_job_held_seconds{")
+    },
 }
 """Metrics of which this fleet need have no series, each with the reason."""
 

@@ -26,6 +26,8 @@ class DeliveryProgress(Record, frozen=True):
         claimed: The sender's log position when it last reported prerequisites. If its log no longer
             has this position, the sender has lost changes.
         is_final: Whether the changes that have not arrived are lost.
+        resumed_hlc: If `is_final` is set and the region has returned, a time after its return.
+            Later grants do not depend on the lost changes. This is 0 for a removed region.
     """
 
     hlc: Hlc
@@ -33,6 +35,11 @@ class DeliveryProgress(Record, frozen=True):
     prerequisites: dict[Hlc, Hlc] = msgspec.field(default_factory=dict)
     claimed: StreamPosition | None = None
     is_final: bool = False
+    resumed_hlc: Hlc = 0
+
+    def has_lost_changes_before(self, hlc: int) -> bool:
+        """Returns whether a grant with this timestamp may depend on changes that were lost."""
+        return self.is_final and not 0 < self.resumed_hlc < hlc
 
     def complete_hlc(self, bucket: str = "") -> int:
         """Returns the timestamp up to which a bucket, or by default every bucket, is complete."""
@@ -52,6 +59,7 @@ class GrantOrder(Record, frozen=True):
         read_hlc: The sender's applied timestamp, before it read the batch. This is 0 if the batch
             does not come from the lane, which alone checks `DeliveryProgress.claimed`.
         lost: The receiver's `DeliveryProgress.claimed`, if the sender's log lacks that position.
+        resumed_hlc: The time at which the sender's lane started, which is after any such loss.
     """
 
     confirmed_number: int
@@ -59,6 +67,7 @@ class GrantOrder(Record, frozen=True):
     cleared: tuple[Hlc, ...] = ()
     read_hlc: Hlc = 0
     lost: StreamPosition | None = None
+    resumed_hlc: Hlc = 0
 
 
 class HeldChanges(Record, frozen=True):

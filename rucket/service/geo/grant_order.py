@@ -118,8 +118,11 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
             return False
         # Only the lane checks that its region still has the changes for which grants wait.
         may_advance = bool(order.read_hlc) or not held_grants(snapshot, 1)
-    if stored is not None and (stored.is_final or (order.lost and order.lost == stored.claimed)):
-        stored = await _record_loss(context, region, stored)
+    if stored is not None and stored.is_final:
+        stored = await _record_loss(context, region, stored, stored.resumed_hlc)
+    elif stored is not None and order.lost and order.lost == stored.claimed:
+        # The clock of the returning region may be behind, but no reported grant is newer.
+        stored = await _record_loss(context, region, stored, max(order.resumed_hlc, order.lost.hlc))
     is_reliable = received is not None and received.sequence_number >= order.confirmed_number
     basis = order.progress if is_reliable and may_advance else stored
     if basis is None:
@@ -138,11 +141,12 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
 
 
 async def _record_loss(
-    context: ServiceContext, region: str, stored: DeliveryProgress
+    context: ServiceContext, region: str, stored: DeliveryProgress, resumed_hlc: int = 0
 ) -> DeliveryProgress:
     """Marks the grants that wait for a region as lost, and returns what remains of its report."""
     remaining = DeliveryProgress(stored.hlc, stored.unfinished)
-    for each in (msgspec.structs.replace(stored, is_final=True), remaining):
+    final = msgspec.structs.replace(stored, is_final=True, resumed_hlc=resumed_hlc)
+    for each in (final, remaining):
         await _commit(context, StreamNote(region.encode(), PROGRESS.encode(each)))
     return remaining
 

@@ -188,7 +188,8 @@ def _with_progress(
             relays = list(relayed_holds(snapshot, change.hlc).values())
         if behind or relays:
             is_lost = any(each.is_lost for each in relays) or any(
-                region not in progress or progress[region].is_final for region in behind
+                region not in progress or progress[region].has_lost_changes_before(change.hlc)
+                for region in behind
             )
             awaited.append(msgspec.structs.replace(change, is_lost=is_lost))
     return msgspec.structs.replace(grant, awaited=tuple(awaited))

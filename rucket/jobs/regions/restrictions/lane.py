@@ -21,6 +21,7 @@ from rucket.jobs.regions.restrictions.outbox import LaneProgress, Outbox
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.region_messages import PROTOCOL_VERSION, Result
 from rucket.ports.jobs import JobName
 from rucket.service.geo.early_changes import for_earlier_release
@@ -86,6 +87,7 @@ class RestrictionLane:
         self._peer_version = 0
         self._reported: GrantOrder | None = None
         self._lost: StreamPosition | None = None
+        self._started_hlc = ports.gateway.clock.wall_ms() << LOGICAL_BITS
         self._rescanned: tuple[int, int] | None = None
         self._sent_number = self._needed_hlc = 0
         self._holds: list[Hold] = []
@@ -206,7 +208,12 @@ class RestrictionLane:
         )
         claimed = outbox.position if any(queued.values()) else None
         progress = msgspec.structs.replace(report.progress, claimed=claimed)
-        order = msgspec.structs.replace(report, progress=progress, lost=self._lost)
+        order = msgspec.structs.replace(
+            report,
+            progress=progress,
+            lost=self._lost,
+            resumed_hlc=self._started_hlc if self._lost else 0,
+        )
         batch = _ordered(sent.batch, queued, order, holds_grants=holds_grants)
         if holds_grants or batch.changes:
             response = await ports.tasks.run_blocking(ports.other.send_changes, batch)

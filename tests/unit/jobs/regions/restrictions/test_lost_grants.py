@@ -90,6 +90,23 @@ async def test_a_grant_stays_held_everywhere_after_its_region_returns_with_old_s
     assert not any(held_grants(each.site.index) for each in regions)
 
 
+async def test_a_grant_from_after_the_return_is_not_lost(sites):
+    eu, us = await connected(sites, "eu", "us")
+    restore = take_snapshot(eu)
+    await eu.configure(POLICY, public("old"))
+    await deliver_all(eu, us)
+    restore()
+    eu.site.gateway.clock.now_ms += 1000
+    await eu.delete("secret")
+    await eu.configure(POLICY, public(""))
+
+    await eu.site.sync_fully(us.site)  # The grant arrives before the lane reports the loss.
+    await deliver_all(eu, us)
+
+    assert holds(us) == []
+    assert us.allows("other")
+
+
 async def publish_again(region):
     await region.delete("secret")
     await region.configure(POLICY, public(""))

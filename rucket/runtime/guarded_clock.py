@@ -60,7 +60,11 @@ class GuardedClock(Clock):
     @override
     def wall_ms(self) -> int:
         system_ms = self.system.wall_ms()
-        return system_ms - self._jump_ms(system_ms)
+        if (origin_ms := self._shared[_ORIGIN]) == _UNSET:
+            return system_ms
+        # Every request reads the clock several times, so this method makes few calls.
+        trusted_ms = origin_ms + round(self.system.monotonic_s() * 1000)
+        return trusted_ms if system_ms - trusted_ms >= JUMP_MS_MIN else system_ms
 
     def jump_ms(self) -> int:
         """Returns the size of the unconfirmed jump, or 0 if the system clock is trusted."""

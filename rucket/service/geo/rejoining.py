@@ -13,7 +13,6 @@ cannot be merged at all is refused.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -25,15 +24,15 @@ from rucket.ports.commits import Commits
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import DeleteObject, NoteStream, PutObject, StreamNote
+from rucket.state.commands import DeleteObject, NoteStream, StreamNote
 from rucket.state.restore_notes import (
     REGION_KEY,
     is_restored_region,
     restore_note,
 )
-from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
+from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
@@ -126,29 +125,30 @@ class DetachedCommits(Commits):
         self._commits = commits
         self._index = index
         self._configured_region = configured_region
-        self._checked_epoch: int | None = None
+        self._checked_rows: tuple[bytes | None, bytes | None] | None = None
+        self._stored_region = ""
         self._is_restored = False
 
     @override
     async def commit(self, command: Record) -> Record:
         if "region" in command.__struct_fields__:
-            region = self._index.read(partial(self._region_for, command=command))
-            if region:
-                command = msgspec.structs.replace(command, region=region)
+            self._index.read(self._refresh)
+            if self._stored_region:
+                command = msgspec.structs.replace(command, region=self._stored_region)
+            # A backup's lifecycle rules may be outdated, so rejoining must undo their deletions.
+            elif self._is_restored and not _is_expiration(command):
+                command = msgspec.structs.replace(command, region=self._configured_region)
         return await self._commits.commit(command)
 
-    def _region_for(self, snapshot: Snapshot, command: Record) -> str:
-        if stored := stored_region_name(snapshot):
-            return stored
+    def _refresh(self, snapshot: Snapshot) -> None:
         # A restore writes its note before any bucket or user, which advance the epoch. Unlike the
-        # note, the epoch is cached, so an ordinary write opens no snapshot here.
-        # `apply` rejects a command whose own epoch is stale, so that epoch is as good as a read.
-        epoch = command.authorization_epoch if isinstance(command, PutObject) else 0
-        if (epoch := epoch or authorization_epoch(snapshot)) != self._checked_epoch:
-            self._is_restored, self._checked_epoch = is_restored_region(snapshot), epoch
-        # The lifecycle rules in a backup may be outdated, so rejoining must undo their deletions.
-        is_expiration = isinstance(command, DeleteObject) and command.expiration is not None
-        return self._configured_region if self._is_restored and not is_expiration else ""
+        # note, these two rows are cached, so an ordinary write opens no snapshot here.
+        name = snapshot.get(Table.META, JOINED_REGION_NAME)
+        rows = name, snapshot.get(Table.META, AUTHORIZATION_EPOCH)
+        if rows != self._checked_rows:
+            stored_region = stored_region_name(snapshot)
+            self._is_restored = not stored_region and is_restored_region(snapshot)
+            self._stored_region, self._checked_rows = stored_region, rows
 
     @override
     async def sync(self) -> None:
@@ -157,6 +157,10 @@ class DetachedCommits(Commits):
     @override
     async def ready(self) -> bool:
         return await self._commits.ready()
+
+
+def _is_expiration(command: Record) -> bool:
+    return isinstance(command, DeleteObject) and command.expiration is not None
 
 
 def _backed_up_region(backup: Snapshot) -> str | None:

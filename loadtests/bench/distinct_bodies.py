@@ -48,7 +48,10 @@ def distinct_body(key: str, size_bytes: int) -> DistinctBody:
 
 @cache
 def _random_bytes(size_bytes: int) -> memoryview:
-    return memoryview(random.Random(size_bytes).randbytes(size_bytes))
+    # `randbytes` cannot return 256 MiB in one call.
+    source, step_bytes = random.Random(size_bytes), 64 * 1024 * 1024
+    sizes = (min(step_bytes, size_bytes - start) for start in range(0, size_bytes, step_bytes))
+    return memoryview(b"".join(map(source.randbytes, sizes)))
 
 
 @cache

@@ -125,7 +125,7 @@ def _regions(options: argparse.Namespace, folder: Path) -> Result:
 def _delay(name: str, options: argparse.Namespace, folder: Path) -> Result:
     """Compare one kind of transfer on a link with and without delay."""
     title, opener, measure = _TRANSFERS[name]
-    loads = [Load(16 * KIB, 3000), Load(2 * MIB, 250), Load(512 * MIB, 1, is_multipart=True)]
+    loads = [Load(16 * KIB, 1500), Load(2 * MIB, 128), LARGE._replace(is_multipart=True)]
     loads += [LARGE] if measure is _replicate else []  # A backup splits every object into pieces.
     near, far = LinkShape(0), LinkShape(options.round_trip_ms)
     rows: list[dict[str, Cell]] = []

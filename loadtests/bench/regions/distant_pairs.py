@@ -4,6 +4,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 
 from loadtests.bench.regions.long_link import FAR
@@ -12,7 +13,9 @@ from loadtests.bench.servers.deployment import LOOPBACK, Deployment
 from loadtests.bench.servers.minio import Minio, enable_site_replication
 from loadtests.bench.servers.rucket import REGIONS, Rucket, Settings
 from loadtests.bench.store import Store
-from rucket_platform.substrates.ports import find_free
+
+FIRST_GEO_PORT = 9400
+"""Every port is free in the private network, and the nodes choose higher ports for themselves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +30,7 @@ class Sites:
 @contextmanager
 def rucket_regions(folder: Path, program: Path | None, node_count: int = 1) -> Iterator[Sites]:
     """Run two replicating regions with default settings."""
-    ports = iter(find_free(LOOPBACK, 2 * node_count))
+    ports = count(FIRST_GEO_PORT)
     geo_ports = [[next(ports) for _ in range(node_count)] for _ in REGIONS]
     addresses = [
         f"{region}={far}:{port}"

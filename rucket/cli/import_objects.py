@@ -32,7 +32,7 @@ from rucket.jobs.throttle import Throttle
 from rucket.migration.objects.connection import OUTAGE_S_MAX, RejectedError, S3Connection
 from rucket.migration.objects.passes import ObjectImport
 from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
-from rucket.migration.objects.source import list_buckets
+from rucket.migration.objects.source_listing import list_buckets
 from rucket.migration.objects.target import TargetBucket
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.imports import ImportControl

@@ -13,6 +13,7 @@ from rucket.migration.objects.connection import RejectedError
 from rucket.migration.objects.inventory import open_inventory
 from rucket.migration.objects.report import BucketReport
 from rucket.migration.objects.source import SourceBucket, UncopyableError
+from rucket.migration.objects.source_listing import SourceListing
 from rucket.migration.objects.target import TargetBucket
 from rucket.migration.objects.workers import drain
 from rucket.model.errors import OperatingError
@@ -68,6 +69,7 @@ class _BucketPass:
         self._observer = job.observer
         self._tasks = job.source.tasks
         self._source = SourceBucket(job.source, report.source, job.options)
+        self._listing = SourceListing(self._source, job.options)
         self._target = TargetBucket(job.target, report.destination)
         self._changes = Changes(self._source, self._target, job.options, job.observer, report)
         self._exists = False
@@ -125,7 +127,7 @@ class _BucketPass:
                 "Rucket's bucket already contains objects, and an import would block its writers. "
                 "Import into an empty bucket, or pass --change-used-buckets"
             )
-        await source.inspect()
+        await self._listing.inspect()
         needs_locks = bool(source.has_locks) and not self._options.skips_locks
         if (
             self._exists
@@ -170,7 +172,7 @@ class _BucketPass:
             return inventory.add_listed(page)
 
         self._observer.begin_stage(f"Listing {self.report.source}")
-        listings: list[Callable[[], Awaitable[None]]] = [lambda: self._source.list_into(record)]
+        listings: list[Callable[[], Awaitable[None]]] = [lambda: self._listing.list_into(record)]
         if self._exists:
             listings.append(lambda: self._target.list_into(inventory.add_stored))
         await drain(self._tasks, iter(listings), lambda listing: listing(), len(listings))
@@ -226,7 +228,7 @@ class _BucketPass:
 
         async def check(version: StoredVersion) -> None:
             with changes.isolating(version):
-                if not await self._source.is_absent(version):
+                if not await self._listing.is_absent(version):
                     if self._source.is_minio and (other := inventory.listed_ancestor(version.key)):
                         raise UncopyableError(
                             f"MinIO no longer lists this key, because the key {other!r} hides it. "

@@ -136,6 +136,15 @@ class Pattern:
         return self._prefix
 
     @property
+    def is_literal(self) -> bool:
+        """Whether the pattern matches only `prefix`."""
+        return self._tokens == [[self._prefix]]
+
+    def contains(self, text: str) -> bool:
+        """Returns whether a literal part of the pattern contains `text`."""
+        return any(isinstance(each, str) and text in each for run in self._tokens for each in run)
+
+    @property
     def is_prefix(self) -> bool:
         """Whether the pattern matches every string that starts with `prefix`."""
         return self._is_prefix

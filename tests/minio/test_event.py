@@ -85,5 +85,6 @@ def test_watch_and_mirror_follow_another_node_through_an_election(mc, tmp_path):
 
         mc("admin", "user", "disable", "r", "ada")
         wait_until(lambda: "Unable to watch" in outputs[0].read_text(), "an error")
+        assert "access key" in outputs[0].read_text().lower()
         assert cluster.servers[watched].stop() == 0
         assert "cut off by the server shutdown" not in cluster.servers[watched].log_path.read_text()

@@ -5,8 +5,8 @@
     GET /[bucket]?events=s3:ObjectCreated:*&prefix=…&suffix=…&ping=10
 
 Each event is a line of JSON. The SDKs reconnect silently after a complete response, which would
-hide the events that they miss meanwhile. The stream therefore never completes. It ends with a line
-that gives the reason, and the connection is closed without the final chunk.
+hide the events that they miss meanwhile. The stream therefore ends with a line that gives the
+reason, and the connection is closed without the final chunk.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import InvalidArgument, S3Error
+from rucket.model.errors import AccessDenied, InvalidAccessKeyId, InvalidArgument, S3Error
 from rucket.service.notifications.live_events import LiveEvents, Subscription
 from rucket.service.s3.buckets import existing_bucket, iter_buckets
 from rucket.state.rows import applied_position
@@ -122,8 +122,20 @@ class _Stream:
                         sent_s = now_s()
             except S3Error as error:
                 self._exchange.error_code = error.code
-                reason = f"{error.code}: {message_of(error)}"
-                yield self._frame(msgspec.json.encode({"Records": None, "Err": reason}) + b"\n")
+                yield self._ending(error)
+
+    def _ending(self, error: S3Error) -> bytes:
+        """Returns the last bytes of the response.
+
+        The Go SDK, which `mc` uses, reports a JSON error for every value of ``Err``. It shows a
+        reason only if a request is refused. After a revocation, its response therefore completes,
+        so that it reconnects. After other errors, a reconnection could succeed and hide a gap.
+        """
+        is_go = "minio-go/" in self._exchange.headers.get("user-agent", "")
+        is_revoked = isinstance(error, AccessDenied | InvalidAccessKeyId)
+        field = "Reason" if is_go and (is_revoked or self.is_chunked) else "Err"
+        line = msgspec.json.encode({"Records": None, field: f"{error.code}: {message_of(error)}"})
+        return self._frame(line + b"\n") + (self._frame(b"") if is_go and is_revoked else b"")
 
     def _reauthenticate(self) -> S3Request:
         """Returns the request with the current time and the requester's current policies."""

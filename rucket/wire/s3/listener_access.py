@@ -1,10 +1,4 @@
-"""Decides which events a listening client may receive.
-
-MinIO's two actions for listening are granted by identity policies, within the requester's account.
-Wildcards such as ``s3:List*`` also match these actions, although their authors may not know them.
-A wildcard therefore reveals only what the requester could learn through other requests. A policy
-that names the action reveals everything that is not explicitly denied.
-"""
+"""Selects and redacts the events that a listening client receives."""
 
 from __future__ import annotations
 
@@ -16,32 +10,20 @@ from rucket.model.errors import AccessDenied
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.records import BucketInfo
 from rucket.policy.actions import LISTEN_TO_ACCOUNT, LISTEN_TO_BUCKET
-from rucket.policy.bucket_policy import Effect
-from rucket.policy.identity_policy import ActionPatterns, read_identity_policy
-from rucket.policy.policy_conditions import lookup
-from rucket.service.authorization.decision import (
-    Decision,
-    Reason,
-    authorize_account,
-    decide,
-    record,
-)
+from rucket.service.authorization.decision import authorize_account, decide, record
 from rucket.service.authorization.earlier_states import may_have_policy
-from rucket.service.authorization.visible_buckets import has_own_access
 from rucket.state.rows import find_bucket
+from rucket.wire.s3.listener_permission import ListenerPermission, is_granted
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rucket.policy.requester import NamedPolicy
     from rucket.ports.index import Snapshot
     from rucket.service.notifications.live_events import LiveEvent
     from rucket.wire.s3.protocol.operation import S3Request
 
 _UNKNOWN_ID: Final = 0
-_REFUSED: Final = Decision(is_allowed=False, reason=Reason.NO_IDENTITY_POLICY)
-_RECURSIVE: Final = {"s3:delimiter": None, "s3:max-keys": None}
 _LOCK_ACTIONS: Final = {
     "x-amz-object-lock-legal-hold": "s3:GetObjectLegalHold",
     "x-amz-object-lock-mode": "s3:GetObjectRetention",
@@ -52,77 +34,32 @@ _LOCK_ACTIONS: Final = {
 def authorize_listener(request: S3Request, bucket: BucketInfo | None) -> None:
     """Raises AccessDenied unless the requester may listen to a bucket, or to all if it is None."""
     if bucket is None:
-        authorize_account(access_of(request, LISTEN_TO_ACCOUNT), f"{BUCKET_ARN_PREFIX}*")
-        if not _names_action(request, "*"):
+        prefix = request.query.get("prefix", "")
+        access = access_of(request, LISTEN_TO_ACCOUNT, prefix=prefix)
+        authorize_account(access, f"{BUCKET_ARN_PREFIX}*")
+        if not is_granted(access, f"{BUCKET_ARN_PREFIX}*", "", by_name=True):
             authorize_account(access_of(request, "s3:ListAllMyBuckets"), f"{BUCKET_ARN_PREFIX}*")
         return
-    decision = _decide(request, bucket)
+    decision = ListenerPermission(request, bucket).decision
     record(access_of(request, LISTEN_TO_BUCKET), bucket, decision)
     if not decision.is_allowed:
         raise AccessDenied
 
 
-def _decide(request: S3Request, bucket: BucketInfo) -> Decision:
-    if request.requester.is_anonymous or request.requester.canonical_id != bucket.owner_id:
-        return Decision(is_allowed=False, reason=Reason.NOTHING)
-    action = _action_of(request)
-    # As in MinIO, the resource BUCKET/* covers the bucket too.
-    keys = None, ""
-    decisions = {
-        (each, key): decide(access_of(request, each, key=key), bucket)
-        for each in dict.fromkeys((action, LISTEN_TO_BUCKET))
-        for key in keys
-    }
-    access = access_of(request, "s3:ListBucket", prefix=request.query.get("prefix", ""))
-    listing = decide(access.with_values(_RECURSIVE), bucket)
-    for decision in (*decisions.values(), listing):
-        if decision.is_explicit_deny:
-            return decision
-    if listing.is_allowed or _names_action(request, bucket.name):
-        for key in keys:
-            # NotAction in a bucket policy matches the action, but must not grant it.
-            if has_own_access(access_of(request, action, key=key), bucket):
-                return decisions[action, key]
-    return _REFUSED
-
-
-def _action_of(request: S3Request) -> str:
-    return LISTEN_TO_ACCOUNT if request.bucket is None else LISTEN_TO_BUCKET
-
-
-def _names_action(request: S3Request, bucket_name: str) -> bool:
-    """Returns whether every layer of the requester's policies allows listening by name."""
-    access, arn = access_of(request, _action_of(request)), BUCKET_ARN_PREFIX + bucket_name
-
-    def is_named_in(policy: NamedPolicy) -> bool:
-        return any(
-            each.effect is Effect.ALLOW
-            and isinstance(each.actions, ActionPatterns)
-            and access.action.lower() in map(str.lower, each.actions.texts)
-            and each.covers(resource, access.known, lookup(access.known))
-            for each in read_identity_policy(policy.document).statements_for(access.action)
-            for resource in (arn, f"{arn}/")
-        )
-
-    layers = list(request.requester.limits)
-    if (identity := request.requester.identity) is not None:
-        layers.append(identity.policies)
-        if identity.boundary is not None:
-            layers.append((identity.boundary,))
-    return all(any(map(is_named_in, layer)) for layer in layers)
-
-
-def _redacted(request: S3Request, bucket: BucketInfo, event: LiveEvent) -> LiveEvent:
+def _redacted(
+    request: S3Request, bucket: BucketInfo, permission: ListenerPermission, event: LiveEvent
+) -> LiveEvent:
     """Removes the details that the requester may not read."""
     if request.requester.is_unrestricted and not may_have_policy(bucket):
         return event  # Nothing can be denied.
-    message, is_named = msgspec.json.decode(event.line), _names_action(request, bucket.name)
+    message, is_named = msgspec.json.decode(event.line), permission.is_named_for(event.key)
     (fields,) = message["Records"]
     details = fields["s3"]["object"]
     version = {"s3:VersionId": details.get("versionId") if event.may_be_noncurrent else None}
 
     def allows(action: str, key: str | None = None) -> bool:
-        access = access_of(request, action, key=key).with_values(version)
+        prefix = permission.listing_prefix(event.key) if key is None else None
+        access = access_of(request, action, key=key, prefix=prefix).with_values(version)
         decision = decide(access, bucket, None if key is None else event.metadata)
         return decision.is_allowed or (is_named and not decision.is_explicit_deny)
 
@@ -167,16 +104,15 @@ class ListenerAccess:
                 request.bucket, request.requester.canonical_id
             )
         authorize_listener(request, watched)
-        permitted, previous, bucket = [], None, None
+        permitted, previous, bucket, permission = [], None, None, None
         for event in events:
             subject = (event.bucket, event.bucket_id) if event.key else None
             if subject is None or subject != previous:
                 bucket = self._bucket_of(event, snapshot)
-                if bucket is not None and not _decide(request, bucket).is_allowed:
-                    bucket = None
+                permission = None if bucket is None else ListenerPermission(request, bucket)
             previous = subject
-            if bucket is not None:
-                permitted.append(_redacted(request, bucket, event))
+            if bucket is not None and permission is not None and permission.covers(event.key):
+                permitted.append(_redacted(request, bucket, permission, event))
         return permitted
 
     def _bucket_of(self, event: LiveEvent, snapshot: Snapshot) -> BucketInfo | None:

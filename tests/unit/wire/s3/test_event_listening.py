@@ -324,3 +324,90 @@ async def test_listeners_have_their_own_limit_and_end_at_shutdown():
         world.gateway.singleton(live_events.LiveEvents).close()
 
         assert "shutting down" in await listener.error()
+
+
+def for_prefix(rule, operator, value):
+    return rule | {"Condition": {operator: {"s3:prefix": value}}}
+
+
+OUTSIDE_HR = {"Effect": "Allow", "Action": ACTION, "NotResource": "arn:aws:s3:::photos/a/hr/*"}
+EXACT_LISTING = listing_if("StringEquals", "s3:prefix", "a/")
+
+
+@pytest.mark.parametrize(
+    ("statements", "target", "hidden"),
+    [
+        ([statement(), statement("s3:*", "photos/a/hr/*", "Deny")], "photos?", "hr"),
+        ([statement(), statement(ACTION, "photos/*.pdf", "Deny")], "photos?", "hr"),
+        ([statement(), listing_if("StringLike", "s3:prefix", "a/hr/*", "Deny")], "photos?", "hr"),
+        ([statement(), listing_if("StringEquals", "s3:prefix", "a/hr/", "Deny")], "photos?", "hr"),
+        ([EVERYTHING, listing_if("StringLike", "s3:prefix", "a/hr/*", "Deny")], "?", "hr"),
+        ([EVERYTHING, statement(ACTION, "photos/a/hr/*", "Deny")], "?", "hr"),
+        ([for_prefix(statement(), "StringNotLike", "a/hr/*")], "photos?", "hr"),
+        ([OUTSIDE_HR], "photos?", "hr"),
+        ([OBJECTS, listing_if("StringNotLike", "s3:prefix", "a/hr/*")], "photos?", "hr"),
+        ([for_prefix(statement(), "StringLike", "a/*")], "photos?prefix=a/&", "other"),
+        ([for_prefix(statement(), "StringEquals", "a/")], "photos?prefix=a/&", "other"),
+        ([statement(resource="photos/a/*")], "photos?prefix=a/&", "other"),
+        ([statement(resource="photos/*.jpg")], "photos?suffix=.jpg&", "hr"),
+        ([statement("s3:*", "photos/a/*"), EXACT_LISTING], "photos?prefix=a/&", "other"),
+        (
+            [statement(), EXACT_LISTING, listing_if("StringNotEquals", "s3:prefix", "a/", "Deny")],
+            "photos?prefix=a/&",
+            "other",
+        ),
+    ],
+)
+async def test_each_deny_and_prefix_limit_applies_to_every_key(statements, target, hidden):
+    world = await new_world()
+    user = await user_below(world)
+    await user.may(*statements)
+    keys = ["a/hr/dismissal.pdf", "other.jpg", "a/last.jpg"]
+    async with listening(user.client, f"/{target}{EVENTS}") as listener:
+        await world.put(*keys)
+
+        expected = [f"photos/{key}" for key in keys if f"{hidden}/" not in key.replace(".", "/")]
+        assert await listener.until("photos/a/last.jpg") == expected
+
+
+@pytest.mark.parametrize(
+    "grant", [statement(resource="photos/a/*"), for_prefix(statement(), "StringLike", "a/*")]
+)
+@pytest.mark.parametrize("prefix", ["", "a", "b/"])
+async def test_a_grant_for_a_prefix_allows_no_wider_filter(grant, prefix):
+    user = await user_below(await new_world())
+    await user.may(grant)
+
+    assert await status_of(user.client, f"/photos?prefix={prefix}&{EVENTS}") == 403
+
+
+async def test_a_deny_in_the_bucket_policy_hides_keys_from_the_owner():
+    world = await new_world()
+    denial = statement("s3:ListBucket", effect="Deny") | {"Principal": "*"}
+    document = {"Statement": [for_prefix(denial, "StringLike", "hr/*")]}
+    await world.alice.request("PUT", "/photos?policy", json.dumps(document).encode())
+    async with listening(world.alice) as listener:
+        await world.put("hr/dismissal", "last")
+
+        assert await listener.until("photos/last") == ["photos/last"]
+
+
+@pytest.mark.parametrize("is_revoked", [True, False])
+async def test_a_go_client_gets_an_ending_that_it_can_report(is_revoked):
+    world = await new_world()
+    user = await user_below(world)
+    await user.may(statement())
+    headers = {"user-agent": "MinIO (linux; amd64) minio-go/v7.0.90 mc/RELEASE"}
+    async with listening(user.client, f"/photos?{EVENTS}", headers) as listener:
+        listener.is_reading.set()
+        if is_revoked:
+            await user.may(statement("s3:GetObject"))
+            await world.put("after")
+        else:
+            world.gateway.singleton(live_events.LiveEvents).close()
+        await wait_until_async(lambda: listener.answer().is_complete, "the end of the stream")
+
+    body = listener.answer().body
+    assert b'"Err"' not in body
+    assert (b"AccessDenied" if is_revoked else b"shutting down") in body
+    assert body.endswith(b"\r\n0\r\n\r\n") == is_revoked

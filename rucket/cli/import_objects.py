@@ -2,59 +2,60 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
 import re
-from contextlib import ExitStack, closing, suppress
 from dataclasses import asdict
-from pathlib import Path  # noqa: TC003 -- typer reads annotations
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
-from urllib.request import getproxies
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 import typer
-import uvloop
 
 from rucket.cli.admin.options import (
     ConfigOption,
     EndpointOption,
     Format,
     FormatOption,
-    connect,
     exit_if_json,
     format_timestamp,
     print_json,
     print_table,
 )
+from rucket.cli.import_connections import (
+    DEFAULT_REGION,
+    ListingTimeoutOption,
+    RequesterPaysOption,
+    RetrySecondsOption,
+    SourceCaOption,
+    SourceEndpoint,
+    SourceProfileOption,
+    SourceRegionOption,
+    SourceRoleOption,
+    SourceUrlArgument,
+    with_rucket,
+)
 from rucket.cli.import_output import ImportProgress, print_reports
-from rucket.config.endpoints import read_server_url
 from rucket.jobs.throttle import Throttle
-from rucket.migration.objects.connection import OUTAGE_S_MAX, RejectedError, S3Connection
+from rucket.migration.objects.connection import (
+    LISTING_TIMEOUT_S,
+    OUTAGE_S_MAX,
+    S3Connection,
+)
 from rucket.migration.objects.passes import ObjectImport
 from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
 from rucket.migration.objects.source_listing import list_buckets
 from rucket.migration.objects.target import TargetBucket
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.imports import ImportControl
-from rucket.net.client_tls import create_client_context
-from rucket.net.http.stream_client import StreamClient
-from rucket.net.http_client import HttpClient
-from rucket.net.outbound_proxy import parse_proxy_variables
-from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
-from rucket.wire.sigv4.signer import SigningCredentials
 
 if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Awaitable, Callable
-
-T = TypeVar("T")
+    from collections.abc import Callable
+    from contextlib import ExitStack
 
 EPILOG: Final = """Set RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY to a key that can read
-the source. Temporary credentials also need RUCKET_SOURCE_SESSION_TOKEN. The command finds Rucket's
-credentials like `rucket admin`. Each run copies only the differences. The exit code is 1 if a
-bucket or a version has failed.
+the source, or pass --source-profile. A temporary key also needs RUCKET_SOURCE_SESSION_TOKEN. The
+command finds Rucket's credentials like `rucket admin`. Each run copies only the differences. The
+exit code is 1 if a bucket or a version has failed.
 
 \b
   rucket import objects https://old.example.com photos --dry-run
@@ -62,16 +63,13 @@ bucket or a version has failed.
   rucket import objects https://old.example.com photos --finish
 """
 
-_TIMEOUT_S: Final = 60.0
-_CONNECTING_THREADS: Final = 8
 _BANDWIDTH_BYTES_MIN: Final = 64 * 1024
 _BURST_S: Final = 0.1
-_SOURCE_KEY: Final = "RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY"
 _BUCKET: Final = re.compile(r"(\w[\w.-]*)(?::(\w[\w.-]*))?/?", re.ASCII)
 
 
 def import_objects(
-    source_url: Annotated[str, typer.Argument(metavar="URL", help="S3 endpoint of the source.")],
+    source_url: SourceUrlArgument,
     buckets: Annotated[
         list[str] | None,
         typer.Argument(
@@ -114,15 +112,13 @@ def import_objects(
         int,
         typer.Option(metavar="N", min=1, max=PAGE_SIZE, help="Entries per page of a listing."),
     ] = PAGE_SIZE,
-    retry_seconds: Annotated[
-        int, typer.Option(metavar="N", min=0, help="How long to retry while a store is down.")
-    ] = OUTAGE_S_MAX,
-    source_region: Annotated[
-        str, typer.Option(metavar="NAME", help="Region of the source, unless it reports another.")
-    ] = "us-east-1",
-    source_ca: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="CA certificates of the source, as PEM.")
-    ] = None,
+    retry_seconds: RetrySecondsOption = OUTAGE_S_MAX,
+    listing_timeout: ListingTimeoutOption = LISTING_TIMEOUT_S,
+    source_region: SourceRegionOption = DEFAULT_REGION,
+    source_ca: SourceCaOption = None,
+    source_profile: SourceProfileOption = None,
+    source_role: SourceRoleOption = None,
+    requester_pays: RequesterPaysOption = False,
     skip_tags: Annotated[bool, typer.Option("--skip-tags", help="Do not copy tags.")] = False,
     skip_locks: Annotated[
         bool, typer.Option("--skip-locks", help="Do not copy retention and legal holds.")
@@ -161,8 +157,7 @@ def import_objects(
     """Copy buckets from another S3 store, with all versions and their IDs."""
     if accept_missing and not finish:
         raise ConfigurationError("--accept-missing requires --finish")
-    _check_source_url(source_url)
-    names, tls = _parse_buckets(buckets or []), _source_tls(source_url, source_ca)
+    names = _parse_buckets(buckets or [])
     options = Options(
         is_dry_run=dry_run,
         finishes=finish,
@@ -177,13 +172,21 @@ def import_objects(
         page_size=page_size,
         throttle=None if bandwidth_limit is None else _throttle(bandwidth_limit),
     )
-    credentials, clock = _source_credentials(source_region), SystemClock()
+    origin = SourceEndpoint(
+        source_url,
+        region=source_region,
+        ca_file=source_ca,
+        profile=source_profile,
+        role_arn=source_role,
+        pays_requests=requester_pays,
+        retry_s=retry_seconds,
+        listing_timeout_s=listing_timeout,
+    )
+    clock = SystemClock()
 
     async def run(target: S3Connection, stack: ExitStack) -> list[BucketReport]:
-        source = _open(stack, source_url, credentials, tls)
-        source.credentials_hint = f"Check {_SOURCE_KEY}, and this machine's clock"
-        source.tls_hint = "Check the URL, and pass a private CA's certificate with --source-ca"
-        source.outage_s_max = target.outage_s_max = retry_seconds
+        source = origin.open(stack)
+        target.outage_s_max = retry_seconds
         chosen = names or {name: name for name in await list_buckets(source)}
         if not chosen:
             raise OperatingError(f"{source.url} lists no buckets for this key. Name the buckets")
@@ -195,7 +198,7 @@ def import_objects(
             return await ObjectImport(source, target, options, progress).run(chosen)
 
     started_s = clock.monotonic_s()
-    reports = _with_rucket(endpoint, config, run)
+    reports = with_rucket(endpoint, config, run)
     elapsed_s = clock.monotonic_s() - started_s
     if output is Format.JSON:
         documents = [asdict(each) for each in reports]
@@ -223,7 +226,7 @@ def import_status(
         found = [await _existing_bucket(target, name) for name in names]
         return [{"bucket": each.name, **msgspec.structs.asdict(each.state)} for each in found]
 
-    rows = _with_rucket(endpoint, config, run)
+    rows = with_rucket(endpoint, config, run)
     exit_if_json({"buckets": rows}, output)
     print_table(
         rows,
@@ -249,7 +252,7 @@ def abandon_import(
     async def run(target: S3Connection, _: ExitStack) -> None:
         await (await _existing_bucket(target, name)).control(ImportControl("abandon"))
 
-    _with_rucket(endpoint, config, run)
+    with_rucket(endpoint, config, run)
     typer.echo(f"The bucket {name} accepts writes. It may lack versions that the source has.")
 
 
@@ -258,63 +261,6 @@ async def _existing_bucket(target: S3Connection, name: str) -> TargetBucket:
     if not await bucket.load_state():
         raise OperatingError(f"{target.url} has no bucket {name}")
     return bucket
-
-
-def _with_rucket(
-    endpoint: str | None,
-    config: Path | None,
-    work: Callable[[S3Connection, ExitStack], Awaitable[T]],
-) -> T:
-    admin = connect(endpoint, config)
-
-    async def run() -> T:
-        with ExitStack() as stack:
-            target = _open(stack, admin.url, admin.credentials, admin.tls_context)
-            target.credentials_hint = "Check RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
-            target.tls_hint = "Check the URL, and set SSL_CERT_FILE to a private CA's certificate"
-            await _check_rucket(target)
-            return await work(target, stack)
-
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(run())
-
-
-async def _check_rucket(target: S3Connection) -> None:
-    """Ensures that swapped addresses never cause a write to the other store."""
-    with suppress(RejectedError):
-        await target.call("GET", "", {"max-buckets": "1"})
-    try:
-        await target.call("GET", "_admin/v1/info", {})
-    except RejectedError as error:
-        if error.headers.get("content-type", "").startswith("application/json"):
-            return  # A key that may import objects need not be allowed to read this route.
-        raise OperatingError(
-            f"{error}. Check that --endpoint is a Rucket server, and that its admin API is "
-            "reachable from this machine"
-        ) from error
-
-
-def _open(
-    stack: ExitStack, url: str, credentials: SigningCredentials, tls: ssl.SSLContext | None
-) -> S3Connection:
-    tasks = stack.enter_context(closing(AsyncioTasks(_CONNECTING_THREADS)))
-    client = HttpClient(url, _TIMEOUT_S, tls, proxies=parse_proxy_variables(getproxies()))
-    streams = stack.enter_context(closing(StreamClient(client, tasks)))
-    canonical_url = f"{'https' if client.tls else 'http'}://{streams.host}"
-    return S3Connection(streams, credentials, tasks, SystemClock(), canonical_url)
-
-
-def _check_source_url(url: str) -> None:
-    advice = (
-        "the source must be a URL without credentials or a path, such as "
-        "https://old.example.com:9000. Name the buckets after the URL"
-    )
-    try:
-        path = read_server_url(url, advice).path
-    except ValueError as error:
-        raise ConfigurationError(advice) from error
-    if path.strip("/"):
-        raise ConfigurationError(advice)
 
 
 def _parse_buckets(arguments: list[str]) -> dict[str, str]:
@@ -330,33 +276,6 @@ def _parse_buckets(arguments: list[str]) -> dict[str, str]:
             raise ConfigurationError(f"{argument!r} repeats a bucket. Name each bucket once")
         names[old] = new
     return names
-
-
-def _source_credentials(region: str) -> SigningCredentials:
-    access_key, secret_key, token = (
-        os.environ.get(f"RUCKET_SOURCE_{name}", "").strip()
-        for name in ("ACCESS_KEY", "SECRET_KEY", "SESSION_TOKEN")
-    )
-    if not access_key or not secret_key:
-        raise ConfigurationError(f"set {_SOURCE_KEY} to a key that can read the source")
-    sent = access_key + token + region
-    if not sent.isascii() or not (sent + secret_key).isprintable():
-        raise ConfigurationError("the source's credentials or region contain an invalid character")
-    return SigningCredentials(access_key, secret_key, region, session_token=token)
-
-
-def _source_tls(url: str, ca_file: Path | None) -> ssl.SSLContext | None:
-    if ca_file is None:
-        return None
-    if not url.lower().startswith("https:"):
-        raise ConfigurationError("--source-ca requires a source URL that starts with https://")
-    try:
-        return create_client_context(ca_file)
-    except OSError as error:
-        raise ConfigurationError(
-            f"cannot load --source-ca {ca_file}: {error}. The file must contain PEM certificates "
-            "in ASCII or UTF-8, and not in UTF-16"
-        ) from error
 
 
 def _throttle(limit: str) -> Callable[[int], float]:

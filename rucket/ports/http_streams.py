@@ -4,10 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
+from rucket.ports.http_peer import PeerLostError
+
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from rucket.ports.http_peer import PeerRequest
+
+
+class SilentPeerError(PeerLostError):
+    """The server has accepted the connection, but has sent nothing within the timeout."""
 
 
 class UntrustedPeerError(Exception):
@@ -49,9 +55,15 @@ class HttpStreams(Protocol):
         ...
 
     async def send(
-        self, request: PeerRequest, body: bytes | AsyncIterator[bytes]
+        self,
+        request: PeerRequest,
+        body: bytes | AsyncIterator[bytes],
+        timeout_s: float | None = None,
     ) -> StreamedResponse:
         """Sends a request and waits for the response headers. An error in `body` aborts it.
+
+        Args:
+            timeout_s: Replaces the default limit for each read and write of this request.
 
         Raises:
             PeerLostError: No response was received.

@@ -24,7 +24,7 @@ class BufferedStreams:
         self.handle = handle
         self.host = host
 
-    async def send(self, request, body):
+    async def send(self, request, body, _timeout_s=None):
         data = body if isinstance(body, bytes) else b"".join([chunk async for chunk in body])
         assert len(data) == request.size_bytes
         return _Response(*await self.handle(request.method, request.target, request.headers, data))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import html
 import re
 from contextlib import closing
 from dataclasses import dataclass, field, replace
@@ -12,8 +11,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.http_peer import PeerLostError, PeerRequest, PeerResponse
-from rucket.ports.http_streams import UntrustedPeerError
+from rucket.ports.http_streams import SilentPeerError, UntrustedPeerError
 from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.s3_client.failures import FailureKind, classify
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.payload_hash import PayloadKind
 from rucket.wire.sigv4.signer import sign_headers
@@ -22,6 +22,7 @@ from rucket.wire.xml.reader import parse_document
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 
+    from rucket.migration.objects.renewal import Renewal
     from rucket.ports.clock import Clock
     from rucket.ports.http_streams import HttpStreams, StreamedResponse
     from rucket.ports.tasks import Tasks
@@ -31,20 +32,16 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 OUTAGE_S_MAX: Final = 60
+LISTING_TIMEOUT_S: Final = 1800
 ATTEMPTS_MAX: Final = 8
+_BRIEF_ATTEMPTS_MAX: Final = 4
 _FIRST_PAUSE_S: Final = 0.05
 _PAUSE_S_MAX: Final = 3.0
 _DOCUMENT_BYTES_MAX: Final = 32 * 1024 * 1024
 _EMPTY_SHA256: Final = hashlib.sha256().hexdigest()
-_ERROR_FIELD: Final = re.compile(r"<(Code|Message|Region)>([^<]{0,1000})</")
 _ROOT: Final = re.compile(rb"<(?:\w+:)?([A-Za-z]\w*)")
-_REGION: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)
-_OUTAGE_STATUSES: Final = frozenset({429, 502, 503, 504})
-_TRANSIENT_CODES: Final = frozenset({"IncompleteBody", "OperationAborted", "RequestTimeout"})
-_REGION_CODES: Final = frozenset({"AuthorizationHeaderMalformed", "InvalidRegion"})
-_CREDENTIAL_CODES: Final = frozenset(
-    {"ExpiredToken", "InvalidAccessKeyId", "InvalidToken", "RequestTimeTooSkewed"}
-)
+_SLOW_LISTING_ADVICE: Final = "If the source lists this bucket slowly, raise --listing-timeout"
+_LISTING_PARAMETERS: Final = frozenset({"versions", "list-type", "max-keys"})
 
 
 class RejectedError(OperatingError):
@@ -63,11 +60,26 @@ class RejectedError(OperatingError):
 
 
 class TransientError(OperatingError):
-    """A request failed, but may succeed when it is repeated."""
+    """A request failed, but may succeed when it is repeated.
+
+    Attributes:
+        url: The server that failed, or an empty string if it is unknown.
+        status: The status of the error response, or 0 if there was no such response.
+    """
+
+    def __init__(self, message: str, url: str = "", status: int = 0, code: str = "") -> None:
+        super().__init__(message)
+        self.url = url
+        self.status = status
+        self.code = code
 
 
 class OutageError(TransientError):
     """A server is unreachable or overloaded."""
+
+
+class CredentialsError(OperatingError):
+    """A server rejects the credentials for all requests."""
 
 
 class Stream(NamedTuple):
@@ -86,6 +98,9 @@ class S3Connection:
         outage_s_max: How long to wait for a server that has responded before.
         credentials_hint, tls_hint: The advice for rejected credentials and for a TLS error.
         product: The most recent ``Server`` header, or None before the first response.
+        listing_timeout_s: How long a listing may send nothing, or None for the usual timeout.
+        pays_requests: Whether the requester accepts the charges of Requester Pays buckets.
+        renewal: Supplies the credentials if they can expire.
     """
 
     streams: HttpStreams
@@ -97,15 +112,26 @@ class S3Connection:
     credentials_hint: str = ""
     tls_hint: str = ""
     product: str | None = None
+    listing_timeout_s: float | None = None
+    pays_requests: bool = False
+    renewal: Renewal | None = None
 
-    async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Repeats `attempt` after transient errors, and finally raises the last error."""
+    async def retry(self, attempt: Callable[[], Awaitable[T]], *, is_brief: bool = False) -> T:
+        """Repeats `attempt` after transient errors, and finally raises the last error.
+
+        Args:
+            is_brief: Whether to give up soon if this server fails, because the caller will find
+                out whether only one object is affected.
+        """
         pause_s, failure_count, deadline_s = _FIRST_PAUSE_S, 0, None
         while True:
             try:
                 return await attempt()
             except TransientError as error:
-                if isinstance(error, OutageError) and self.product is not None:
+                if is_brief and error.url == self.url:
+                    if (failure_count := failure_count + 1) >= _BRIEF_ATTEMPTS_MAX:
+                        raise
+                elif isinstance(error, OutageError) and self.product is not None:
                     now_s = self.clock.monotonic_s()
                     deadline_s = now_s + self.outage_s_max if deadline_s is None else deadline_s
                     if now_s > deadline_s:
@@ -123,14 +149,45 @@ class S3Connection:
         headers: Mapping[str, str] | None = None,
         body: bytes | Stream = b"",
     ) -> StreamedResponse:
-        """Sends a request once, and returns a successful response. `path` is not yet encoded."""
+        """Sends a request, and returns a successful response. `path` is not yet encoded.
+
+        The request is repeated only with new credentials, after the old credentials have expired.
+        """
+        if self.renewal is None:
+            return await self._send(method, path, query, headers, body, self.credentials)
+        key = await self.renewal.current()
+        try:
+            return await self._send(method, path, query, headers, body, key)
+        except (CredentialsError, RejectedError) as error:
+            # A response to HEAD has no error code.
+            may_be_expired = isinstance(error, CredentialsError) or (
+                method == "HEAD" and error.status == HTTPStatus.BAD_REQUEST
+            )
+            if not (may_be_expired and isinstance(body, bytes) and await self.renewal.replace(key)):
+                raise
+        return await self._send(method, path, query, headers, body, await self.renewal.current())
+
+    async def _send(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str],
+        headers: Mapping[str, str] | None,
+        body: bytes | Stream,
+        credentials: SigningCredentials,
+    ) -> StreamedResponse:
         target = "/" + uri_encode(path.encode(), keep_slash=True)
         parameters = "&".join(
             f"{name}={uri_encode(value.encode())}" for name, value in query.items()
         )
         sent = {"host": self.streams.host, "user-agent": "rucket", **(headers or {})}
         encoding = sent.pop("accept-encoding", "identity")  # Proxies change it, so it is unsigned.
-        credentials = self.credentials
+        if self.pays_requests:
+            sent["x-amz-request-payer"] = "requester"
+        if credentials.region != self.credentials.region:
+            credentials = replace(credentials, region=self.credentials.region)
+        is_listing = "/" not in path and not _LISTING_PARAMETERS.isdisjoint(query)
+        timeout_s = self.listing_timeout_s if is_listing else None
         sent |= sign_headers(
             SignedRequest(method, target.encode(), parameters.encode(), sent),
             credentials,
@@ -145,10 +202,14 @@ class S3Connection:
                     method, f"{target}?{parameters}" if query else target, sent, size_bytes
                 ),
                 body if isinstance(body, bytes) else body.chunks,
+                timeout_s,
             )
         except PeerLostError as error:
+            advice = "Check the address and the server"
+            if timeout_s and isinstance(error, SilentPeerError):
+                advice = _SLOW_LISTING_ADVICE
             raise OutageError(
-                f"no response from {self.url}: {error}. Check the address and the server"
+                f"no response from {self.url}: {error}. {advice}", self.url
             ) from error
         except UntrustedPeerError as error:
             raise OperatingError(
@@ -157,14 +218,16 @@ class S3Connection:
         self.product = response.headers.get("server", "")
         if response.status < HTTPStatus.MULTIPLE_CHOICES:
             return response
-        raise self._error(await self.collect(response), path, credentials.region)
+        collected = await self.collect(response)
+        raise self._error(collected, path, credentials.region, is_listing=bool(timeout_s))
 
     async def read(self, response: StreamedResponse) -> bytes:
         """Returns the next chunk of a response, or empty bytes at the end."""
         try:
             return await response.read()
         except PeerLostError as error:
-            raise TransientError(f"the response from {self.url} is incomplete: {error}") from error
+            text = f"the response from {self.url} is incomplete: {error}"
+            raise TransientError(text, self.url) from error
 
     async def collect(self, response: StreamedResponse) -> PeerResponse:
         """Reads and closes a response that contains a document."""
@@ -173,7 +236,8 @@ class S3Connection:
             while chunk := await self.read(response):
                 body += chunk
                 if len(body) > _DOCUMENT_BYTES_MAX:
-                    raise TransientError(f"{self.url} sent a document of more than 32 MiB")
+                    text = f"{self.url} sent a document of more than 32 MiB"
+                    raise TransientError(text, self.url)
         return PeerResponse(response.status, response.headers, bytes(body))
 
     async def call(
@@ -183,16 +247,23 @@ class S3Connection:
         query: Mapping[str, str],
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
+        *,
+        is_brief: bool = False,
     ) -> PeerResponse:
         """Sends a request with retries, and returns the whole response."""
 
         async def attempt() -> PeerResponse:
             return await self.collect(await self.open(method, path, query, headers, body))
 
-        return await self.retry(attempt)
+        return await self.retry(attempt, is_brief=is_brief)
 
     async def document(
-        self, path: str, query: Mapping[str, str], headers: Mapping[str, str] | None = None
+        self,
+        path: str,
+        query: Mapping[str, str],
+        headers: Mapping[str, str] | None = None,
+        *,
+        is_brief: bool = False,
     ) -> Element:
         """Gets an XML document with retries. The caller must check the name of its root."""
 
@@ -206,7 +277,7 @@ class S3Connection:
             root = _ROOT.search(body)
             problem = f"{self.url} sent no valid S3 document for /{path}: {body[:200]!r}"
             if root is None or root[1] == b"Error":
-                raise TransientError(problem)
+                raise TransientError(problem, self.url)
             if root[1].lower() == b"html":
                 raise OperatingError(
                     f"{self.url} returned a web page. Use the address of the S3 API, and not the "
@@ -215,30 +286,37 @@ class S3Connection:
             try:
                 return parse_document(body, root[1].decode(), _DOCUMENT_BYTES_MAX)
             except S3Error as error:
-                raise TransientError(problem) from error
+                raise TransientError(problem, self.url) from error
 
-        return await self.retry(attempt)
+        return await self.retry(attempt, is_brief=is_brief)
 
-    def _error(self, response: PeerResponse, path: str, signed_region: str) -> OperatingError:
-        fields = dict(_ERROR_FIELD.findall(response.body.decode(errors="replace")))
-        status, code = response.status, fields.get("Code", "")
+    def _error(
+        self, response: PeerResponse, path: str, signed_region: str, *, is_listing: bool
+    ) -> OperatingError:
+        status, (kind, code, message, region) = response.status, classify(response)
         text = f"{self.url} responded with {code or f'status {status}'}"
-        if message := html.unescape(fields.get("Message", "")).rstrip("."):
-            text += f": {message}"
-        region = response.headers.get("x-amz-bucket-region") or fields.get("Region", "")
-        if region != signed_region and _REGION.fullmatch(region):
-            if code in _REGION_CODES:
-                self.credentials = replace(self.credentials, region=region)
-                return TransientError(text)
-            if status < HTTPStatus.BAD_REQUEST:
+        if message:
+            text += f": {message.rstrip('.')}"
+        if region not in {"", signed_region}:
+            if status < HTTPStatus.BAD_REQUEST or code == "IllegalLocationConstraintException":
                 text += f". Use the endpoint of the region {region}"
+            elif kind is FailureKind.REGION:
+                self.credentials = replace(self.credentials, region=region)
+                return TransientError(text, self.url, status, code)
         # A proxy that rewrites unusual keys breaks only the signatures for those keys.
-        if code in _CREDENTIAL_CODES or (code == "SignatureDoesNotMatch" and "/" not in path):
-            return OperatingError(f"{text}. {self.credentials_hint}")
-        if status in _OUTAGE_STATUSES:
-            return OutageError(text)
-        if status in {408, 500} or code in _TRANSIENT_CODES:
-            return TransientError(text)
+        if kind is FailureKind.CREDENTIALS or (kind is FailureKind.SIGNATURE and "/" not in path):
+            return CredentialsError(f"{text}. {self.credentials_hint}")
+        if is_listing and status == HTTPStatus.GATEWAY_TIMEOUT:
+            text += (
+                ". A proxy may have ended a slow listing. Raise the proxy's read timeout to "
+                "--listing-timeout, or connect to the source directly"
+            )
+        if is_listing and code == "AccessDenied" and not self.pays_requests:
+            text += " (a Requester Pays bucket needs --requester-pays)"
+        if kind is FailureKind.OUTAGE:
+            return OutageError(text, self.url, status, code)
+        if kind is FailureKind.TRANSIENT:
+            return TransientError(text, self.url, status, code)
         return RejectedError(text, status, code, response.headers)
 
 

@@ -15,7 +15,7 @@ import httptools
 from typing_extensions import override
 
 from rucket.ports.http_peer import PeerLostError
-from rucket.ports.http_streams import UntrustedPeerError
+from rucket.ports.http_streams import SilentPeerError, UntrustedPeerError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -38,13 +38,19 @@ class StreamClient:
         self._idle: list[_Connection] = []
         self.host = client.host_header
 
-    async def send(self, request: PeerRequest, body: bytes | AsyncIterator[bytes]) -> _Response:
+    async def send(
+        self,
+        request: PeerRequest,
+        body: bytes | AsyncIterator[bytes],
+        timeout_s: float | None = None,
+    ) -> _Response:
         """See `HttpStreams.send`."""
         lines = [f"{request.method} {request.target} HTTP/1.1"]
         lines += [f"{name}: {value}" for name, value in request.headers.items()]
         if request.method not in {"GET", "HEAD"}:
             lines.append(f"content-length: {request.size_bytes}")
         connection = await self._acquire()
+        connection.timeout_s = timeout_s or self._client.timeout_s
         response = _Response(connection, self._idle, is_head=request.method == "HEAD")
         try:
             await response.start("\r\n".join([*lines, "", ""]).encode("latin-1"), body)
@@ -83,7 +89,7 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self, tasks: Tasks, timeout_s: float) -> None:
         self._tasks = tasks
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
         self._waiter: Promise[None] | None = None
         self._failure = ""
         self.response: _Response | None = None
@@ -130,9 +136,9 @@ class _Connection(asyncio.Protocol):
             raise PeerLostError(self._failure)
         self._waiter = self._tasks.promise()
         try:
-            await self._tasks.within(self._timeout_s, self._waiter)
+            await self._tasks.within(self.timeout_s, self._waiter)
         except TimeoutError as error:
-            raise PeerLostError(f"no progress for {self._timeout_s:g} s") from error
+            raise SilentPeerError(f"no progress for {self.timeout_s:g} s") from error
 
 
 class _Response:

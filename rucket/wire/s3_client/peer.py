@@ -6,12 +6,10 @@ The client signs requests and classifies errors as permanent or transient.
 from __future__ import annotations
 
 import hashlib
-import re
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket.model.errors import S3Error
 from rucket.ports.http_peer import PeerLostError, PeerRequest, UnencodableRequestError
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
@@ -19,10 +17,10 @@ from rucket.service.bucket_replication.targets import (
     TargetUnavailableError,
 )
 from rucket.wire.http.percent_encoding import uri_encode
+from rucket.wire.s3_client.failures import FailureKind, classify
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.payload_hash import PayloadKind
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
-from rucket.wire.xml.reader import parse_document
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping
@@ -35,33 +33,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 RESPONSE_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
-_TRANSIENT_STATUSES: Final = frozenset({408, 429, 502, 503, 504})
 _READ_STATUSES: Final = frozenset({200, 206})
-_SETTINGS_CODES: Final = frozenset(
-    """
-    ExpiredToken InvalidAccessKeyId InvalidSecurity InvalidToken RequestTimeTooSkewed
-    SignatureDoesNotMatch
-    """.split()
-)
-"""Error codes that are not specific to an object or bucket.
-
-To resolve these errors, an operator must correct the credentials or the system clock.
-"""
-
-_TRANSIT_CODES: Final = frozenset(
-    """
-    BadDigest ConditionalRequestConflict IncompleteBody OperationAborted RequestTimeout
-    XAmzContentSHA256Mismatch
-    """.split()
-)
-
-_REGION_CODES: Final = frozenset(
-    """
-    AuthorizationHeaderMalformed IllegalLocationConstraintException InvalidRegion PermanentRedirect
-    """.split()
-)
-_REGION: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
-_REGION_IN_BODY: Final = re.compile(rb"<Region>([^<]*)</Region>")
 
 
 class WrongRegionError(ReplicaRefusedError):
@@ -212,32 +184,15 @@ def _check_response(response: PeerResponse) -> PeerResponse:
     is_error = response.status // 100 != 2  # noqa: PLR2004 - 2xx
     if not is_error and b"<Error>" not in response.body[:1024]:
         return response
-    code, message = _error_of(response.body)
+    kind, code, message, region = classify(response)
     text = (
         f"{code or response.status}: {message}" if message else code or f"status {response.status}"
     )
-    needs_correction = code in _SETTINGS_CODES
-    if response.status in _TRANSIENT_STATUSES or needs_correction or code == "SlowDown":
+    needs_correction = kind in {FailureKind.CREDENTIALS, FailureKind.SIGNATURE}
+    if needs_correction or kind is FailureKind.OUTAGE:
         raise TargetUnavailableError(text, needs_correction=needs_correction)
-    if response.status == 500 or not is_error or code in _TRANSIT_CODES:  # noqa: PLR2004
+    if kind in {FailureKind.TRANSIENT, FailureKind.DIGEST}:
         raise TargetFailedError(text)
-    if code in _REGION_CODES or response.status == 301:  # noqa: PLR2004
-        raise WrongRegionError(text, code, _expected_region(response))
+    if kind is FailureKind.REGION:
+        raise WrongRegionError(text, code, region)
     raise ReplicaRefusedError(text, code)
-
-
-def _expected_region(response: PeerResponse) -> str:
-    match = _REGION_IN_BODY.search(response.body)
-    region = response.headers.get("x-amz-bucket-region") or (
-        match[1].decode("latin-1") if match else ""
-    )
-    return region if _REGION.fullmatch(region) else ""
-
-
-def _error_of(body: bytes) -> tuple[str, str]:
-    """Returns the code and message of an error document, or empty strings for any other body."""
-    try:
-        document = parse_document(body, "Error", RESPONSE_SIZE_BYTES_MAX)
-        return document.optional_text("Code") or "", document.optional_text("Message") or ""
-    except S3Error:
-        return "", ""

@@ -1,0 +1,194 @@
+"""The options and connections that the commands of the object import share."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from urllib.request import getproxies
+
+import typer
+import uvloop
+
+from rucket.cli.admin.options import connect
+from rucket.config.endpoints import read_server_url
+from rucket.migration.aws_credentials import AwsCredentials, checked_credentials
+from rucket.migration.objects.connection import RejectedError, S3Connection
+from rucket.migration.objects.renewal import Renewal
+from rucket.model.errors import ConfigurationError, OperatingError
+from rucket.net.client_tls import create_client_context
+from rucket.net.http.stream_client import StreamClient
+from rucket.net.http_client import HttpClient
+from rucket.net.outbound_proxy import parse_proxy_variables
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.system import SystemClock
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Awaitable, Callable
+
+    from rucket.wire.sigv4.signer import SigningCredentials
+
+T = TypeVar("T")
+
+DEFAULT_REGION: Final = "us-east-1"
+_TIMEOUT_S: Final = 60.0
+_CONNECTING_THREADS: Final = 8
+_SOURCE_KEY: Final = "RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY"
+
+SourceUrlArgument = Annotated[str, typer.Argument(metavar="URL", help="S3 endpoint of the source.")]
+RetrySecondsOption = Annotated[
+    int, typer.Option(metavar="N", min=0, help="How long to retry while a store is down.")
+]
+ListingTimeoutOption = Annotated[
+    int,
+    typer.Option(
+        metavar="SECONDS", min=1, help="How long to wait for a page of the source's listing."
+    ),
+]
+SourceRegionOption = Annotated[
+    str, typer.Option(metavar="NAME", help="Region of the source, unless it reports another.")
+]
+SourceCaOption = Annotated[
+    Path | None, typer.Option(metavar="FILE", help="CA certificates of the source, as PEM.")
+]
+SourceProfileOption = Annotated[
+    str | None,
+    typer.Option(metavar="NAME", help="AWS profile that supplies the source's credentials."),
+]
+SourceRoleOption = Annotated[
+    str | None,
+    typer.Option(metavar="ARN", help="AWS role to assume with the source's key or profile."),
+]
+RequesterPaysOption = Annotated[
+    bool,
+    typer.Option("--requester-pays", help="Accept the charges for reading Requester Pays buckets."),
+]
+
+
+class SourceEndpoint:
+    """The address and credentials of a source. Invalid options raise `ConfigurationError`."""
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        region: str,
+        ca_file: Path | None,
+        profile: str | None,
+        role_arn: str | None,
+        pays_requests: bool,
+        retry_s: int,
+        listing_timeout_s: int,
+    ) -> None:
+        _check_source_url(url)
+        self._url = url
+        self._tls = _source_tls(url, ca_file)
+        self._pays_requests = pays_requests
+        self._retry_s = retry_s
+        self._listing_timeout_s = listing_timeout_s
+        key = None if profile else _key_from_variables(region)
+        self._aws = AwsCredentials(profile or "", role_arn or "", region, key)
+        self._is_renewable = bool(profile or role_arn)
+        self._credentials = self._aws.fetch() if key is None or role_arn else key
+
+    def open(self, stack: ExitStack) -> S3Connection:
+        """Returns a connection, which the stack closes. Call this inside `with_rucket`."""
+        source = _open(stack, self._url, self._credentials, self._tls)
+        origin = self._aws.description if self._is_renewable else _SOURCE_KEY
+        source.credentials_hint = f"Check {origin}, and this machine's clock"
+        if self._is_renewable:
+            source.renewal = Renewal(self._aws.fetch, self._credentials, source.tasks, source.clock)
+        elif self._credentials.session_token:
+            source.credentials_hint += ". Use --source-profile to renew expiring credentials"
+        source.tls_hint = "Check the URL, and pass a private CA's certificate with --source-ca"
+        source.outage_s_max = self._retry_s
+        source.listing_timeout_s = self._listing_timeout_s
+        source.pays_requests = self._pays_requests
+        return source
+
+
+def with_rucket(
+    endpoint: str | None,
+    config: Path | None,
+    work: Callable[[S3Connection, ExitStack], Awaitable[T]],
+) -> T:
+    """Runs `work` with a connection to Rucket. The stack closes further connections."""
+    admin = connect(endpoint, config)
+
+    async def run() -> T:
+        with ExitStack() as stack:
+            target = _open(stack, admin.url, admin.credentials, admin.tls_context)
+            target.credentials_hint = "Check RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
+            target.tls_hint = "Check the URL, and set SSL_CERT_FILE to a private CA's certificate"
+            await _check_rucket(target)
+            return await work(target, stack)
+
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        return runner.run(run())
+
+
+async def _check_rucket(target: S3Connection) -> None:
+    """Ensures that swapped addresses never cause a write to the other store."""
+    with suppress(RejectedError):
+        await target.call("GET", "", {"max-buckets": "1"})
+    try:
+        await target.call("GET", "_admin/v1/info", {})
+    except RejectedError as error:
+        if error.headers.get("content-type", "").startswith("application/json"):
+            return  # A key that may import objects need not be allowed to read this route.
+        raise OperatingError(
+            f"{error}. Check that --endpoint is a Rucket server, and that its admin API is "
+            "reachable from this machine"
+        ) from error
+
+
+def _open(
+    stack: ExitStack, url: str, credentials: SigningCredentials, tls: ssl.SSLContext | None
+) -> S3Connection:
+    tasks = stack.enter_context(closing(AsyncioTasks(_CONNECTING_THREADS)))
+    client = HttpClient(url, _TIMEOUT_S, tls, proxies=parse_proxy_variables(getproxies()))
+    streams = stack.enter_context(closing(StreamClient(client, tasks)))
+    canonical_url = f"{'https' if client.tls else 'http'}://{streams.host}"
+    return S3Connection(streams, credentials, tasks, SystemClock(), canonical_url)
+
+
+def _check_source_url(url: str) -> None:
+    advice = (
+        "the source must be a URL without credentials or a path, such as "
+        "https://old.example.com:9000. Name the buckets after the URL"
+    )
+    try:
+        path = read_server_url(url, advice).path
+    except ValueError as error:
+        raise ConfigurationError(advice) from error
+    if path.strip("/"):
+        raise ConfigurationError(advice)
+
+
+def _key_from_variables(region: str) -> SigningCredentials:
+    access_key, secret_key, token = (
+        os.environ.get(f"RUCKET_SOURCE_{name}", "").strip()
+        for name in ("ACCESS_KEY", "SECRET_KEY", "SESSION_TOKEN")
+    )
+    if not access_key or not secret_key:
+        raise ConfigurationError(
+            f"set {_SOURCE_KEY} to a key that can read the source, or pass --source-profile"
+        )
+    return checked_credentials(access_key, secret_key, token, region)
+
+
+def _source_tls(url: str, ca_file: Path | None) -> ssl.SSLContext | None:
+    if ca_file is None:
+        return None
+    if not url.lower().startswith("https:"):
+        raise ConfigurationError("--source-ca requires a source URL that starts with https://")
+    try:
+        return create_client_context(ca_file)
+    except OSError as error:
+        raise ConfigurationError(
+            f"cannot load --source-ca {ca_file}: {error}. The file must contain PEM certificates "
+            "in ASCII or UTF-8, and not in UTF-16"
+        ) from error

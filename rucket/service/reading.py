@@ -14,6 +14,7 @@ the start and end of a range. A blob reader is closed after its last piece, or b
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections import deque
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -21,6 +22,7 @@ import msgspec
 
 from rucket.model.errors import CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
+from rucket.model.part_lookup import INDEXED_COUNT_MIN, start_offsets
 from rucket.ports.disk import Buffer
 from rucket.service.blob_span import BlobSpan
 from rucket.service.blocking_work import BlockingWork, clean_up
@@ -74,8 +76,12 @@ class ContentOpener(Protocol):
 def blob_spans(content: Content, span: ByteSpan) -> list[BlobSpan]:
     """Returns the blob ranges that hold `span`, in order. `span` must lie within the content."""
     spans: list[BlobSpan] = []
-    start = 0
-    for extent in content.extents:
+    start, extents = 0, content.extents
+    if len(extents) >= INDEXED_COUNT_MIN:
+        starts = start_offsets(extents)
+        position = bisect_right(starts, span.offset) - 1
+        start, extents = starts[position], extents[position : bisect_left(starts, span.end)]
+    for extent in extents:
         first = max(span.offset, start)
         end = min(span.end, start + extent.size_bytes)
         if first < end:

@@ -27,6 +27,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import (
     CONTENT,
     OBJECT,
+    decode_version,
     find_null_version,
     find_object_with_content,
     find_statistics,
@@ -314,7 +315,7 @@ def _noncurrent_row_key(
 
 def _version_at(snapshot: Snapshot, row_key: bytes) -> Version | None:
     row = snapshot.get_with_attachment(Table.OBJECT_VERSIONS, row_key)
-    return None if row is None else (OBJECT.decode(row[0]), CONTENT.decode(row[1]))
+    return None if row is None else decode_version(*row)
 
 
 def _newest_noncurrent(snapshot: Snapshot, bucket_id: int, key: str) -> Version | None:

@@ -77,6 +77,7 @@ from rucket.model.records import (
     VersionName,
 )
 from rucket.ports.index import Table, preload
+from rucket.state.large_rows import SMALL_SIZE_BYTES_MAX, LargeRowDecoder
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -418,6 +419,16 @@ def access_key_attribute(user_name: str, access_key_id: str = "") -> bytes:
 # Frequently read object rows arrive as identical bytes too (`rucket.store.index.caching_reader`).
 _bucket = lru_cache(maxsize=_CACHED_BUCKETS_MAX)(BUCKET.decode)
 _object = lru_cache(maxsize=_CACHED_OBJECTS_MAX)(OBJECT.decode)
+_large_object = LargeRowDecoder(OBJECT.decode).decode
+_large_content = LargeRowDecoder(CONTENT.decode, lambda content: content.inline is None).decode
+
+
+def decode_version(value: bytes, attachment: bytes) -> tuple[ObjectMetadata, Content]:
+    """Decodes the row of a version. The result may be shared, and must not be modified."""
+    if len(value) > SMALL_SIZE_BYTES_MAX:
+        return _large_object(value), _large_content(attachment)
+    is_large = len(attachment) > SMALL_SIZE_BYTES_MAX
+    return _object(value), _large_content(attachment) if is_large else CONTENT.decode(attachment)
 
 
 def find_bucket(snapshot: Snapshot, name: str) -> BucketInfo | None:
@@ -446,7 +457,9 @@ def delete_statistics(transaction: Transaction, bucket_id: int) -> None:
 def find_object(snapshot: Snapshot, bucket_id: int, key: str) -> ObjectMetadata | None:
     """Looks up the current version of an object, without its content."""
     value = snapshot.get(Table.OBJECTS, object_row_key(bucket_id, key))
-    return None if value is None else _object(value)
+    if value is None:
+        return None
+    return _large_object(value) if len(value) > SMALL_SIZE_BYTES_MAX else _object(value)
 
 
 def find_object_with_content(
@@ -454,7 +467,7 @@ def find_object_with_content(
 ) -> tuple[ObjectMetadata, Content] | None:
     """Looks up the current version of an object and its content."""
     row = snapshot.get_with_attachment(Table.OBJECTS, object_row_key(bucket_id, key))
-    return None if row is None else (_object(row[0]), CONTENT.decode(row[1]))
+    return None if row is None else decode_version(*row)
 
 
 def find_upload(

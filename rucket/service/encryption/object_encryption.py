@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections import OrderedDict
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.encryption import (
@@ -20,6 +22,7 @@ from rucket.model.errors import (
     KMSNotFoundException,
 )
 from rucket.model.names import BlobId
+from rucket.model.part_lookup import derived
 from rucket.service.blob_span import BlobSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import MasterKey, new_data_key
@@ -315,10 +318,21 @@ class ObjectOpener:
         Raises:
             CorruptionError: The extent sizes do not match the object's size.
         """
+        metadata, chunk_size_bytes = self._metadata, self._data_key.chunk_size_bytes
+
+        def find_layout() -> tuple[list[tuple[list[Extent], Stream]], list[int]]:
+            streams = extents_by_stream(metadata, content, chunk_size_bytes)
+            return streams, list(accumulate((each.size_bytes for _, each in streams), initial=0))
+
+        streams, starts = derived(
+            ("streams", chunk_size_bytes), (metadata, content), len(content.extents), find_layout
+        )
         spans: list[BlobSpan] = []
         start = 0
-        chunk_size_bytes = self._data_key.chunk_size_bytes
-        for extents, stream in extents_by_stream(self._metadata, content, chunk_size_bytes):
+        if metadata.size_bytes:
+            position = bisect_right(starts, span.offset) - 1
+            start, streams = starts[position], streams[position : bisect_left(starts, span.end)]
+        for extents, stream in streams:
             first, end = max(span.offset, start), min(span.end, start + stream.size_bytes)
             if first < end or not self._metadata.size_bytes:
                 wanted = ByteSpan(first - start, max(0, end - first))

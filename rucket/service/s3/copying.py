@@ -322,20 +322,18 @@ async def _copy_part_content(
     """
     context, (source, content) = reader.context, found
     computation = plan.new_checksum()
-    is_shared = content.inline is None and is_placed_for(
-        context.blobs, content, template.storage_class
-    )
-    if is_shared and source.encryption is None and template.encryption is None:
+    shared = None
+    if content.inline is None and source.encryption is None and template.encryption is None:
+        spans = blob_spans(content, span)
+        shared = Content(extents=tuple(Extent(s.blob_id, s.size_bytes, s.offset) for s in spans))
+    if shared is not None and is_placed_for(context.blobs, shared, template.storage_class):
         shared_part = _part_from_source(source, span, computation.algorithm)
         if shared_part is None:
             md5 = hashlib.md5(usedforsecurity=False)
             if not await reader.scan(source, content, span, [md5, computation]):
                 return None
             shared_part = Part(0, span.size_bytes, md5.hexdigest(), computation.checksum())
-        extents = tuple(
-            Extent(part.blob_id, part.size_bytes, part.offset) for part in blob_spans(content, span)
-        )
-        return shared_part, Content(extents=extents), None
+        return shared_part, shared, None
     payload = await reader.payload(source, content, span, [computation])
     if payload is None:
         return None

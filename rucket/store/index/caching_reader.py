@@ -33,7 +33,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
-_ROW_SIZE_BYTES_MAX: Final = 32 * 1024
+_ROW_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
+"""Enough for an object of 10,000 parts, whose ranges are often read one after another."""
+
 _OVERHEAD_BYTES: Final = 400
 """Python's memory overhead per cached row."""
 
@@ -134,7 +136,7 @@ class _CachedRows:
     def add(self, table: Table, key: bytes, row: _Entry) -> None:
         """Caches a row unless it is too large."""
         size_bytes = _OVERHEAD_BYTES + len(key) + len(row[2] or b"") + len(row[3] or b"")
-        if size_bytes > _ROW_SIZE_BYTES_MAX:
+        if size_bytes > _ROW_SIZE_BYTES_MAX or size_bytes > self._generation_size_bytes_max:
             return
         if self._size_bytes + size_bytes > self._generation_size_bytes_max:
             self._old, self._young = self._young, {}

@@ -18,6 +18,7 @@ CACHED_TABLES: Final = frozenset(
         Table.META,
         Table.BUCKETS,
         Table.OBJECTS,
+        Table.OBJECT_VERSIONS,
         Table.USERS,
         Table.ACCESS_KEYS,
         Table.USER_ATTRIBUTES,

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import InvalidPartNumber, InvalidRequest, PreconditionFailed, S3Error
+from rucket.model.part_lookup import find_part
 from rucket.model.version_ids import version_id_of
 from rucket.service.reading import ByteSpan
 from rucket.service.s3.objects import modified_ms
@@ -193,10 +194,10 @@ class ObjectSelection:
             byte_range = self._byte_range(metadata)
             is_whole = byte_range is None or byte_range.size_bytes == metadata.size_bytes
             return metadata.checksum if is_whole else None
-        for part in metadata.parts:
-            if part.part_number == self._part_number and part.checksum and metadata.checksum:
-                return msgspec.structs.replace(part.checksum, type=metadata.checksum.type)
-        return None
+        found = find_part(metadata.parts, self._part_number)
+        if found is None or not (found[0].checksum and metadata.checksum):
+            return None
+        return msgspec.structs.replace(found[0].checksum, type=metadata.checksum.type)
 
 
 def _state_headers(metadata: ObjectMetadata) -> Headers:
@@ -258,11 +259,9 @@ def write_response_headers(
 def _part_span(metadata: ObjectMetadata, part_number: int) -> ByteSpan:
     if not metadata.parts and part_number == 1:
         return ByteSpan(0, metadata.size_bytes)
-    offset = 0
-    for part in metadata.parts:
-        if part.part_number == part_number:
-            return ByteSpan(offset, part.size_bytes)
-        offset += part.size_bytes
+    if (found := find_part(metadata.parts, part_number)) is not None:
+        part, offset = found
+        return ByteSpan(offset, part.size_bytes)
     raise InvalidPartNumber(
         PartNumberRequested=str(part_number),
         ActualPartCount=str(len(metadata.parts) or 1),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -94,8 +95,9 @@ def _parts(metadata: ObjectMetadata, after: int, limit: int) -> str:
     """Renders the ObjectParts element, which S3 omits for objects that are not multipart."""
     if not metadata.parts:
         return ""
-    remaining = [part for part in metadata.parts if part.part_number > after]
-    page = remaining[:limit]
+    first = bisect_right(metadata.parts, after, key=lambda part: part.part_number)
+    page = metadata.parts[first : first + limit]
+    is_truncated = first + len(page) < len(metadata.parts)
     next_marker = page[-1].part_number if page else after
     parts = "".join(
         f"<Part><PartNumber>{part.part_number}</PartNumber><Size>{part.size_bytes}</Size>"
@@ -106,5 +108,5 @@ def _parts(metadata: ObjectMetadata, after: int, limit: int) -> str:
         f"<ObjectParts><PartsCount>{len(metadata.parts)}</PartsCount>"
         f"<PartNumberMarker>{after}</PartNumberMarker>"
         f"<NextPartNumberMarker>{next_marker}</NextPartNumberMarker><MaxParts>{limit}</MaxParts>"
-        f"{boolean_element('IsTruncated', len(page) < len(remaining))}{parts}</ObjectParts>"
+        f"{boolean_element('IsTruncated', is_truncated)}{parts}</ObjectParts>"
     )

@@ -173,3 +173,18 @@ def test_all_rows_of_a_read_are_of_one_moment(node: _Node) -> None:
     assert gateway.read(find) == (b"1", b"1")
     was_read = True
     assert gateway.read(find) == (b"2", b"2")
+
+
+@pytest.mark.parametrize("table", [Table.OBJECTS, Table.OBJECT_VERSIONS])
+def test_the_row_of_an_object_with_many_parts_is_cached_until_it_changes(node, table):
+    gateway = node.gateway(16 << 20)
+
+    def read():
+        return gateway.read(lambda rows: rows.get_with_attachment(table, b"key"))
+
+    for fill in (b"a", b"b"):
+        with node.index.transaction() as transaction:
+            transaction.put(table, b"key", fill * 600_000, fill * 300_000)
+
+        assert read() == (fill * 600_000, fill * 300_000)
+        assert read()[0] is read()[0]

@@ -1,9 +1,12 @@
 """Applies lifecycle rules: expiration, storage class transitions and aborting incomplete uploads.
 
-A pass lists the versions of every bucket that has rules, key by key and newest first. The due
-actions are performed by `rucket.jobs.lifecycle_actions`. A bucket or object that is held or fails
-is reported, and the pass continues. Actions on a version are held while it is waiting to be
-replicated. An interrupted pass starts over, but does not repeat the actions that it has completed.
+A pass lists the versions under the prefixes of each bucket's rules, key by key and newest first.
+The due actions are performed by `rucket.jobs.lifecycle_actions`. A bucket or object that is held or
+fails is reported, and the pass continues. Actions on a version are held while it is waiting to be
+replicated.
+
+An interrupted pass continues where it was, on any node (`rucket.jobs.lifecycle_progress`). If the
+scan of a bucket fails, the next pass continues that scan first and then covers the earlier keys.
 
 If several actions are due for a version, permanent deletion takes precedence, then the transition
 to the coldest class, then a delete marker. `rucket.service.s3.lifecycle_rules` computes the due
@@ -16,6 +19,7 @@ lifecycle configurations".
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -26,6 +30,7 @@ from rucket.jobs.lifecycle_actions import (
     DueExpiration,
     DueTransition,
 )
+from rucket.jobs.lifecycle_progress import PassProgress, Progress
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.compatibility import compatibility_of
 from rucket.model.configurations import LIFECYCLE
@@ -51,6 +56,7 @@ from rucket.service.s3.lifecycle_rules import (
     DAY_MS,
     BucketRules,
     RankedVersion,
+    covering_prefixes,
     due_ms,
     kept_version_count,
     matches_prefix,
@@ -64,7 +70,7 @@ from rucket.state.revisions import revision_of
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
     from rucket.model.configurations import LifecycleRule
     from rucket.model.holds import Hold
@@ -111,6 +117,8 @@ class LifecyclePass:
         self._observer = observer
         self._day_ms = day_ms
         self._catch_up = CatchUp(context, regions, region_tasks or context.tasks, rejoin_ms)
+        self._progress = PassProgress(context)
+        self._resumed = Progress()  # The progress from which the last run started.
         self._started_ms = 0
         self._scanned_at_s = 0.0
         self._holds = Holds()  # The holds that the last pass found.
@@ -130,6 +138,7 @@ class LifecyclePass:
             leader_poll_s=interval_s,
             prepare=partial(record_removal_of_peers, self._context),
             stand_by=self._stand_by,
+            run_now=self._progress.start_over,
             holds=self.holds,
         )
 
@@ -151,12 +160,16 @@ class LifecyclePass:
             return StepResult(min(interval_s, _BLOCKED_POLL_S))
         self._stopped_by = None
         self._report_waiting()
+        if self._resumed.position is not None:
+            # The keys before the position must not wait longer than without the interruption.
+            age_s = max(0, self._context.clock.wall_ms() - self._resumed.started_ms) / 1000
+            interval_s = 0.0 if self._resumed.has_holds else max(0.0, interval_s - age_s)
         if not any(each.reason is not HoldReason.FAILING for each in self._holds):
             self._rescan_s = _BLOCKED_POLL_S
             return StepResult(interval_s, count)
         # Most holds end within seconds.
         pause_s = max(self._rescan_s, _RESCAN_FACTOR * (now_s() - self._scanned_at_s))
-        self._rescan_s = min(2 * self._rescan_s, interval_s)
+        self._rescan_s = min(2 * self._rescan_s, max(interval_s, _BLOCKED_POLL_S))
         return StepResult(min(interval_s, pause_s), count)
 
     def _report_waiting(self) -> None:
@@ -197,43 +210,102 @@ class LifecyclePass:
         # it became due is therefore never applied, however long the pass takes.
         self._started_ms = self._context.clock.wall_ms()
         self._catch_up.discard()
-        buckets = iter_buckets(self._context)
-        for bucket in [
+        buckets = [
             each
-            async for each in buckets
+            async for each in iter_buckets(self._context)
             if LIFECYCLE in each.configurations or self._expires_uploads(each)
-        ]:
+        ]
+        self._resumed = self._progress.begin(buckets[0].name if buckets else "")
+        position = self._resumed.position
+        for bucket in buckets:
+            if position is not None and bucket.name < position.bucket_name:
+                continue
             actions = BucketActions(
                 self._context, self._record_action, self._catch_up, bucket, holds
             )
             if not is_importing(bucket):
-                await _isolated(actions, self._scan_versions(bucket, actions))
+                await self._scan_versions(bucket, actions, holds)
                 await _isolated(actions, self._scan_uploads(bucket, actions))
             elif LIFECYCLE in bucket.configurations:
                 actions.hold(
                     HoldReason.IMPORT_UNFINISHED, f"bucket {bucket.name} is being imported"
                 )
             count += actions.count
+        await self._progress.finish({each.name for each in buckets})
         self._holds = holds
         if count:
             _logger.info("lifecycle rules were applied to %d objects and uploads", count)
         return count
 
-    async def _scan_versions(self, bucket: BucketInfo, actions: BucketActions) -> None:
+    async def _scan_versions(
+        self, bucket: BucketInfo, actions: BucketActions, holds: Holds
+    ) -> None:
+        progress = self._progress
+        resumed_key, failed_key = progress.resumed_key(bucket), progress.take_failed_key(bucket)
+        await progress.advance(bucket, resumed_key, has_holds=any(holds))
+        ranges: list[tuple[str, str | None]] = [(resumed_key, None)]
+        if failed_key and not resumed_key:
+            # A permanent error after the key must not keep the earlier keys from being examined.
+            ranges = [(failed_key, None), ("", failed_key)]
+        for after, last in ranges:
+            key = after
+            try:
+                async for key in self._scan_range(bucket, actions, after, last):
+                    # The stored position claims that all earlier keys have been examined.
+                    is_in_order = after in ("", resumed_key)
+                    await progress.advance(bucket, key if is_in_order else "", has_holds=any(holds))
+            except HeldError:
+                raise
+            except OperatingError as error:
+                actions.record_failure(error)
+                if key and last is None:
+                    progress.record_failure(bucket, key)
+
+    async def _scan_range(
+        self, bucket: BucketInfo, actions: BucketActions, after: str, last: str | None
+    ) -> AsyncIterator[str]:
+        """Applies the rules to the keys after `after`, up to and including `last`.
+
+        Yields the last completed key after each page.
+        """
         document = bucket.configurations.get(LIFECYCLE)
-        if document is None or not (rules := rules_of(document)).enabled:
+        if document is None:
             return
+        rules = rules_of(document)
         # Only the bucket's home region removes versions, but each region transitions its own data.
         may_remove = is_home_region(self._context.settings, bucket)
-        query = VersionQuery(bucket.bucket_id)
+        for prefix in rules.version_prefixes if may_remove else rules.transition_prefixes:
+            if last is not None and prefix > last:
+                return
+            if prefix < after and not after.startswith(prefix):
+                continue
+            query = VersionQuery(bucket.bucket_id, prefix, key_marker=after)
+            async for key in self._scan_prefix(
+                bucket, rules, actions, query, last, may_remove=may_remove
+            ):
+                yield key
+
+    async def _scan_prefix(
+        self,
+        bucket: BucketInfo,
+        rules: BucketRules,
+        actions: BucketActions,
+        query: VersionQuery,
+        last_key: str | None,
+        *,
+        may_remove: bool,
+    ) -> AsyncIterator[str]:
         previous: ListedVersion | None = None  # The previously listed version.
         newer: VersionName | None = None  # The nearest newer version that this pass keeps.
         newer_noncurrent_count = 0
         while True:
             page = await list_versions(self._context, query)
             versions = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
+            is_truncated = page.is_truncated
+            if last_key is not None and versions and versions[-1].key > last_key:
+                versions, is_truncated = [each for each in versions if each.key <= last_key], False
             next_versions: list[ListedVersion | None] = [*versions[1:], None]
-            if page.is_truncated:
+            if is_truncated:
                 # Defer the last version to the next page, which shows whether its key has more
                 # versions.
                 next_versions.pop()
@@ -266,12 +338,13 @@ class LifecyclePass:
             expirations = [each for each in due if isinstance(each, DueExpiration)]
             expirations.sort(key=lambda each: (each.key, each.metadata.hlc))
             await actions.perform(expirations)
-            if not page.is_truncated:
+            unfinished_key = versions[-1].key if is_truncated else None
+            if finished := [each.key for each in versions if each.key != unfinished_key]:
+                yield finished[-1]
+            if not is_truncated:
                 return
             last = versions[-2] if len(versions) > 1 else versions[-1]
-            query = VersionQuery(
-                bucket.bucket_id, key_marker=last.key, version_marker=name_of(last.metadata)
-            )
+            query = replace(query, key_marker=last.key, version_marker=name_of(last.metadata))
 
     def _actions(
         self,
@@ -430,8 +503,19 @@ class LifecyclePass:
             for rule in rules
             if rule.abort_incomplete_multipart_upload is not None and filters_by_key_only(rule)
         ]
-        query = UploadQuery(bucket.bucket_id)
-        while limits or self._expires_uploads(bucket):
+        prefixes = covering_prefixes(rule for rule, _ in limits)
+        for prefix in [""] if self._expires_uploads(bucket) else prefixes:
+            await self._abort_uploads(bucket, actions, limits, prefix)
+
+    async def _abort_uploads(
+        self,
+        bucket: BucketInfo,
+        actions: BucketActions,
+        limits: Sequence[tuple[LifecycleRule, int | None]],
+        prefix: str,
+    ) -> None:
+        query = UploadQuery(bucket.bucket_id, prefix)
+        while True:
             page = await list_uploads(self._context, query)
             due = [
                 DueAbort(listed.key, listed.upload.upload_id)
@@ -446,9 +530,7 @@ class LifecyclePass:
             if not page.is_truncated or not page.uploads:
                 break
             last = page.uploads[-1]
-            query = UploadQuery(
-                bucket.bucket_id, key_marker=last.key, upload_id_marker=last.upload.upload_id
-            )
+            query = replace(query, key_marker=last.key, upload_id_marker=last.upload.upload_id)
 
     def _expires_uploads(self, bucket: BucketInfo) -> bool:
         return self._context.settings.idle_upload_s > 0 and compatibility_of(bucket).expire_uploads

@@ -17,6 +17,7 @@ from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.holds import Hold, HoldReason
 from rucket.model.imported_ids import modified_ms
+from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX
 from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.notifications.origins import caused_by
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
     from rucket.state.commands import ExaminedVersion
 
 ACTIONS_IN_FLIGHT_MAX: Final = 32
+EXPIRATIONS_IN_FLIGHT_MAX: Final = OBJECTS_PER_REQUEST_MAX
+"""An expiration copies no data, and must keep up with clients that send many PUTs at once."""
 
 _EXPIRATION: Final = EventOrigin(LIFECYCLE_EXPIRATION, "s3.amazonaws.com")
 """The event origin for lifecycle expirations. It uses the same principal as Amazon S3."""
@@ -117,8 +120,10 @@ class BucketActions:
         Raises:
             IncompleteStateError: This node may lack changes that would cancel any action.
         """
-        for start in range(0, len(due), ACTIONS_IN_FLIGHT_MAX):
-            batch = due[start : start + ACTIONS_IN_FLIGHT_MAX]
+        are_expirations = all(isinstance(each, DueExpiration) for each in due)
+        batch_size = EXPIRATIONS_IN_FLIGHT_MAX if are_expirations else ACTIONS_IN_FLIGHT_MAX
+        for start in range(0, len(due), batch_size):
+            batch = due[start : start + batch_size]
             confirmation, holds = await self._bucket_holds.find(list(map(self._effect, batch)))
             tasks = []
             for each, hold in zip(batch, holds, strict=True):
@@ -181,10 +186,12 @@ class BucketActions:
         """Returns the name of the action, or None if the action was not performed."""
         context, bucket = self._context, self._bucket
         rules = ExaminedRules(bucket.name, self._digest, confirmation.deadline_ms)
+        is_guarded = context.index.read(cluster_version) >= EXPIRATIONS_VERSION
 
         def is_still_due(snapshot: Snapshot) -> bool:
             return rules_hold(snapshot, rules, context.clock.wall_ms() << LOGICAL_BITS) and (
                 isinstance(due, DueAbort)
+                or (is_guarded and isinstance(due, DueExpiration))  # `apply` checks the version.
                 or version_holds(snapshot, bucket.bucket_id, due.key, due.examined)
             )
 
@@ -195,7 +202,6 @@ class BucketActions:
             lambda snapshot: compatibility_of(existing_bucket(snapshot, bucket.name))
         ):
             return None
-        is_guarded = context.index.read(cluster_version) >= EXPIRATIONS_VERSION
         if isinstance(due, DueExpiration):
             return await self._expire(due, rules, confirmation)
         if isinstance(due, DueTransition):

@@ -56,6 +56,7 @@ ARRIVALS_VERSION: Final = 7  # A version records when it arrived under its key.
 CHECKED_REMOVALS_VERSION: Final = 7  # A removal carries the lock state that it saw.
 FINAL_DELETIONS_VERSION: Final = 7  # A deleted IAM user keeps the time of its deletion.
 HOLDS_VERSION: Final = 7  # A region reports the whole history of a key on request.
+LIFECYCLE_PROGRESS_VERSION: Final = 7  # The index stores the progress of a lifecycle pass.
 MOVES_VERSION: Final = 7  # A version that was moved between buckets names its source.
 RECREATION_VERSION: Final = 7  # A recreated bucket inherits no settings from the deleted bucket.
 REFETCH_VERSION: Final = 7  # Lost object data is fetched from another region.

@@ -19,7 +19,7 @@ from rucket.model.storage_classes import ARCHIVE_CLASSES
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from rucket.model.configurations import LifecycleAnd, LifecycleFilter, LifecycleRule, Tag
     from rucket.model.records import BucketInfo, ObjectMetadata
@@ -52,6 +52,10 @@ class BucketRules:
 
     The rules are indexed by prefix, so a lookup examines only a few rules even if there are a
     thousand.
+
+    Attributes:
+        version_prefixes: The prefixes under which a rule can expire or transition a version.
+        transition_prefixes: The prefixes under which a rule can transition a version.
     """
 
     def __init__(self, stored: StoredLifecycle) -> None:
@@ -61,6 +65,14 @@ class BucketRules:
         for rule in self.enabled:
             self._by_prefix.setdefault(prefix_of_rule(rule), []).append(rule)
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
+        moving = [r for r in self.enabled if r.transition or r.noncurrent_version_transition]
+        expiring = [
+            rule
+            for rule in self.enabled
+            if rule.expiration is not None or rule.noncurrent_version_expiration is not None
+        ]
+        self.version_prefixes = covering_prefixes([*moving, *expiring])
+        self.transition_prefixes = covering_prefixes(moving)
 
     def for_version(self, version: RankedVersion) -> list[LifecycleRule]:
         """Returns the rules that apply to a version."""
@@ -162,6 +174,15 @@ def prefix_of_rule(rule: LifecycleRule) -> str:
         return rule.prefix or ""
     and_filter = rule.filter.and_
     return rule.filter.prefix or (and_filter and and_filter.prefix) or ""
+
+
+def covering_prefixes(rules: Iterable[LifecycleRule]) -> list[str]:
+    """Returns the prefixes of rules in key order, without those that another prefix contains."""
+    prefixes: list[str] = []
+    for prefix in sorted(set(map(prefix_of_rule, rules))):
+        if not prefixes or not prefix.startswith(prefixes[-1]):
+            prefixes.append(prefix)
+    return prefixes
 
 
 def kept_version_count(rule: LifecycleRule) -> int:

@@ -30,6 +30,7 @@ from rucket.model.holds import HeldError, Hold, HoldReason, Holds
 from rucket.model.names import BlobId
 from rucket.ports.index import Table, preload, scan_table
 from rucket.ports.jobs import JobName
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.database_holds import database_hold
 from rucket.state.cluster_version import cluster_version
@@ -199,7 +200,10 @@ class GarbageCollector:
         # A power failure must not restore rows that reference these blobs.
         await context.commits.sync()
         removed: list[BlobId] = []
-        for device, on_device in permit.by_device(context.blobs.device_of).items():
+        permits = permit.by_device(context.blobs.device_of)
+
+        async def remove_from(device: int) -> None:
+            on_device = permits[device]
             deletion = context.tasks.run_cacheable_on_device(
                 device, removal.remove, context.blobs, on_device
             )
@@ -211,7 +215,10 @@ class GarbageCollector:
                     _logger.warning("%s", detail)
                 self._failure, self._has_pass_failed = Hold(HoldReason.FAILING, detail), True
             else:
-                removed += on_device.blob_ids
+                removed.extend(on_device.blob_ids)
+
+        # Each deletion may need a seek, and clients write to all devices at the same time.
+        await for_each_concurrently(context.tasks, permits, remove_from, len(permits))
         if removed:
             commit_id = new_commit_id(context)
             await context.commits.commit(ForgetGarbage(commit_id, tuple(removed)))

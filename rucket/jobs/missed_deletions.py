@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 
 INTERVAL_S: Final = 5.0
 
-_STEP_PAUSE_S: Final = 0.02
+_STEP_PAUSE_S_MAX: Final = 0.02
+"""While records remain, the job pauses for as long as its step took, up to this limit."""
+
 _STEP_SIZE_BYTES: Final = 1024 * 1024
 
 _logger = logging.getLogger(__name__)
@@ -65,6 +67,7 @@ class MissedDeletions:
     async def step(self) -> StepResult:
         """Repeats the deletions in the next records of the log."""
         context, tasks = self._context, self._context.tasks
+        started_s = context.clock.monotonic_s()
         with context.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
         entries = await tasks.run_blocking(self._read, applied)
@@ -84,7 +87,8 @@ class MissedDeletions:
                     error,
                 )
         self._position = entries[-1].sequence_number
-        return StepResult(INTERVAL_S if self._position == applied else _STEP_PAUSE_S, len(entries))
+        pause_s = min(context.clock.monotonic_s() - started_s, _STEP_PAUSE_S_MAX)
+        return StepResult(INTERVAL_S if self._position == applied else pause_s, len(entries))
 
     def _read(self, applied: int) -> Sequence[LogEntry]:
         """Reads the next committed records, if any are available. This call blocks."""

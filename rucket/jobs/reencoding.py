@@ -36,6 +36,7 @@ from rucket.model.names import BlobId
 from rucket.model.records import Conflict, Content, Extent, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import new_commit_id
 from rucket.service.s3.content_moving import copy_extent
 from rucket.service.s3.ingest import commit_new_blobs, discard
@@ -164,6 +165,7 @@ class ReencodeJob:
         self._layout_check = layout_check
         self._observer = observer
         self._pacer = Pacer(context.clock, bytes_per_s_max, throttle, governor)
+        self._governor = None if bytes_per_s_max else governor
         self._copies: OrderedDict[Extent, Extent] = OrderedDict()
         self._candidates: Iterator[_Candidate | None] | None = None
         self._nodes: object = None
@@ -192,7 +194,7 @@ class ReencodeJob:
         self._report_remaining(0)
 
     async def step(self) -> float:
-        """Performs a bounded amount of scanning, or re-encodes a single blob.
+        """Performs a bounded amount of scanning, or re-encodes a few blobs at the same time.
 
         Returns:
             The number of seconds to wait before the next step.
@@ -216,7 +218,8 @@ class ReencodeJob:
             return 0.0
         started_s = self._context.clock.monotonic_s()
         try:
-            found = await self._take(self._candidates, 1)
+            concurrency = 1 if self._governor is None else self._governor.concurrency
+            found = await self._take(self._candidates, concurrency)
         except OperatingError:
             self._has_skipped = True  # The error has ended the scan early.
             raise
@@ -229,20 +232,32 @@ class ReencodeJob:
                 self._next_s = float("-inf")
             return 0.0
         # Pausing for as long as the step took limits the job to a 50% duty cycle.
-        if (candidate := found[0]) is None:
+        candidates = [each for each in found if each is not None]
+        if not candidates:
             return self._context.clock.monotonic_s() - started_s
-        # If an exception interrupts the work on this extent, a later scan tries it again.
+        # If an exception interrupts the work on these extents, a later scan tries them again.
         had_skipped, self._has_skipped = self._has_skipped, True
-        if not await self._may_rewrite(candidate):
-            return 0.0
-        try:
-            with self._context.readers.begin():
-                await self._reencode(candidate)
-        except OperatingError as error:
-            self._record_failure(candidate, error)
-            raise
+        # Rows that share an extent take turns, so that they also share its copy.
+        by_extent: dict[Extent, list[_Candidate]] = {}
+        for candidate in candidates:
+            if await self._may_rewrite(candidate):
+                by_extent.setdefault(candidate.extent, []).append(candidate)
+            else:
+                had_skipped = True
+        await for_each_concurrently(
+            self._context.tasks, by_extent.values(), self._reencode_all, concurrency
+        )
         self._has_skipped = had_skipped
         return 0.0
+
+    async def _reencode_all(self, candidates: list[_Candidate]) -> None:
+        for candidate in candidates:
+            try:
+                with self._context.readers.begin():
+                    await self._reencode(candidate)
+            except OperatingError as error:
+                self._record_failure(candidate, error)
+                raise
 
     def _record_failure(self, candidate: _Candidate, error: OperatingError) -> None:
         """Keeps the failure visible until a whole scan has succeeded."""
@@ -365,7 +380,7 @@ class ReencodeJob:
                 self._has_changed = True
                 await self._record_copy(candidate, existing_copy)
                 return
-            del self._copies[candidate.extent]
+            self._copies.pop(candidate.extent, None)
         if not await self._context.index.resolve(self._is_still_referenced, candidate):
             self._has_changed = True
             return

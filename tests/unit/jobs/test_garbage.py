@@ -228,3 +228,20 @@ def test_a_long_read_is_reported_as_a_hold(world):
 
     floor.hlc = None
     assert (world.run(collector.step()), collector.holds()) == (1, [])
+
+
+def test_garbage_is_removed_from_all_devices_at_once(world, monkeypatch):
+    world.put_of_blobs("key", [content(100, salt=number) for number in range(4)])
+    world.run(delete_object(world.gateway, world.bucket, Deletion("key")))
+    devices = {blob_id: number for number, blob_id in enumerate(world.blobs.finished)}
+    monkeypatch.setattr(world.blobs, "device_of", devices.get)
+
+    async def seek_slowly(_device, deletion):
+        await world.tasks.sleep(10)
+        return await deletion
+
+    monkeypatch.setattr(world.tasks, "await_device", seek_slowly)
+    started_s = world.gateway.clock.monotonic_s()
+
+    assert world.run(GarbageCollector(world.gateway, lambda: None).step()) == 4
+    assert world.gateway.clock.monotonic_s() - started_s < 30  # `run` adds ten seconds.

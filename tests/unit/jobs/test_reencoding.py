@@ -278,3 +278,21 @@ def test_widening_finds_a_row_that_appears_behind_the_scan(refitted: _Refitted) 
     refitted.run()
 
     assert not narrow & world.blobs.finished.keys()
+
+
+def test_the_governor_lets_several_blobs_be_rewritten_at_once(refitted):
+    world, bodies = refitted.world, [content(1000, salt=number) for number in range(6)]
+    world.put_of_blobs("a", bodies[:1])
+    _copy(world, "a", "b")
+    world.put_of_blobs("c", bodies[1:])
+    governor = SimpleNamespace(concurrency=8, pause_s=lambda _: 0.0)
+    refitted.job = ReencodeJob(world.gateway, refitted, refitted, 0, governor=governor)
+    refitted.shrink()
+
+    world.run(refitted.job.step())
+    world.run(refitted.job.step())
+    assert refitted.refitted_bytes == 6000
+
+    refitted.run()
+    assert refitted.bodies(Table.OBJECTS) == [bodies[:1], bodies[:1], bodies[1:]]
+    assert (len(world.blobs.finished), refitted.wide & world.blobs.finished.keys()) == (6, set())

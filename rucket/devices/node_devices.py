@@ -19,6 +19,7 @@ from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError
+from rucket.model.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
@@ -300,11 +301,22 @@ class DeviceDrainer:
         self._directory = directory
         self._device = device
         self._is_recorded = False
+        self._holds: tuple[Hold, ...] = ()
+
+    def holds(self) -> tuple[Hold, ...]:
+        """Returns the reason why blobs stay on the device, if any. Thread-safe."""
+        return self._holds
+
+    def _hold(self, problem: str) -> None:
+        detail = f"device {self._device.number} ({self._device.path}) {problem}"
+        is_held = problem and not self._is_recorded
+        self._holds = (Hold(HoldReason.DEVICE_BLOCKED, detail),) if is_held else ()
 
     def step(self) -> int:
         """See `DeviceDrain.step` and `DeviceRescue.step`."""
         number = self._device.number
         if self._flags.has(number, DeviceFlag.LOST):
+            self._hold("has been declared lost, so its blobs cannot be moved")
             return 0
         is_failed = self._flags.has(number, DeviceFlag.FAILED)
         size_bytes = self._rescue.step() if is_failed else self._drain.step()
@@ -318,6 +330,8 @@ class DeviceDrainer:
                 self._device.path,
                 "has been fully copied to other devices" if is_failed else "is empty",
             )
+        count = (self._rescue if is_failed else self._drain).stuck_count
+        self._hold(f"has damaged or locked blobs or segments: {count}" if count else "")
         return size_bytes
 
 

@@ -8,7 +8,7 @@ before it starts the next pass.
 from __future__ import annotations
 
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, NoReturn, Protocol
+from typing import TYPE_CHECKING, Final, NoReturn, Protocol, runtime_checkable
 
 from rucket.jobs.runner import Job, paced
 from rucket.jobs.throttle import Pacer
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.governor import Governor
     from rucket.jobs.throttle import Throttle
+    from rucket.model.holds import Hold
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.jobs import JobName
@@ -92,6 +93,15 @@ class Compaction(Protocol):
         ...
 
 
+@runtime_checkable
+class ReportsHolds(Protocol):
+    """A `Compaction` that may leave work undone on purpose."""
+
+    def holds(self) -> Sequence[Hold]:
+        """Returns the reasons. Thread-safe and non-blocking."""
+        ...
+
+
 class PacedCompaction:
     """Compacts all devices in turn, at a limited rate.
 
@@ -129,12 +139,14 @@ class PacedCompaction:
                 short. If a pass fails because the disk is full, another pass must run soon to free
                 space.
         """
+        holding = [each for each in self._compactions if isinstance(each, ReportsHolds)]
         return Job(
             name=name,
             step=paced(self.step),
             retry_s=IDLE_INTERVAL_S if retry_s is None else retry_s,
             corruption_retry_s=RETRY_S if retry_s is None else retry_s,
             yields=yields,
+            holds=lambda: [hold for each in holding for hold in each.holds()],
         )
 
     async def step(self) -> float:

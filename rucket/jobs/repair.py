@@ -22,8 +22,11 @@ from rucket.model.work_queue import BYTES_PER_STEP
 from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.jobs.governor import Governor
     from rucket.jobs.throttle import Throttle
+    from rucket.model.holds import Hold
     from rucket.model.work_queue import WorkQueue
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
@@ -48,6 +51,10 @@ class Repairer(Protocol):
     @property
     def is_urgent(self) -> bool:
         """Whether a blob without a spare replica or fragment is waiting for repair."""
+        ...
+
+    def holds(self) -> Sequence[Hold]:
+        """Returns the reasons why blobs stay missing. Thread-safe and non-blocking."""
         ...
 
     def step(self, concurrency: int = 1) -> int:
@@ -98,6 +105,7 @@ class RepairJob:
             retry_s=retry_s,
             corruption_retry_s=retry_s,
             yields=True,
+            holds=self._repairer.holds,
         )
 
     async def step(self) -> StepResult:

@@ -41,6 +41,11 @@ class HoldReason(enum.StrEnum):
     REGIONS_UNCOMPARED = "regions-uncompared"
     TARGET_BEHIND = "target-behind"
     CHANGES_LOST = "changes-lost"
+    NODE_UNAVAILABLE = "node-unavailable"
+    REBALANCE_PAUSED = "rebalance-paused"
+    PLACEMENT_UNSETTLED = "placement-unsettled"
+    REPAIR_UNFINISHED = "repair-unfinished"
+    DEVICE_BLOCKED = "device-blocked"
 
     def command(self, job: str) -> str:
         """Returns the command that ends a job's hold, or that shows what to repair."""
@@ -65,6 +70,11 @@ _COMMANDS: Final = {
     HoldReason.REGIONS_UNCOMPARED: "rucket geo verify",
     HoldReason.TARGET_BEHIND: "rucket admin replication status",
     HoldReason.CHANGES_LOST: "rucket admin job list",
+    HoldReason.NODE_UNAVAILABLE: "rucket cluster status",
+    HoldReason.REBALANCE_PAUSED: "rucket admin job resume rebalance",
+    HoldReason.PLACEMENT_UNSETTLED: "rucket cluster status",
+    HoldReason.REPAIR_UNFINISHED: "rucket cluster list-nodes",
+    HoldReason.DEVICE_BLOCKED: "rucket admin device list",
 }
 
 

@@ -37,6 +37,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from rucket.cluster.blobs import blob_holds
 from rucket.cluster.blobs.blob_fetching import CHUNK_SIZE_BYTES, BlobFetcher, is_small_replica
 from rucket.cluster.blobs.census import (
     BLOBS_PER_CENSUS,
@@ -79,6 +80,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 
     from rucket.cluster.members import Members
+    from rucket.model.holds import Hold
     from rucket.model.records import Extent
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
@@ -121,7 +123,10 @@ PENDING_MAX: Final = 100_000
 _SAVE_INTERVAL_S: Final = 1.0
 _REPORT_INTERVAL_S: Final = 1.0
 _READ_SIZE_BYTES: Final = 1024 * 1024
+_READS_PER_PASS_MAX: Final = 16
 _CHECK_COST_BYTES: Final = 4096
+_RECORD_COST_BYTES: Final = 256
+"""The cost of reading a log record. Its size does not count, because the log is read in order."""
 
 _logger = logging.getLogger(__name__)
 
@@ -168,6 +173,8 @@ class ReplicaRepairer:
         self.repaired_bytes = 0
         self._ports = ports
         self._is_queue_shared = False
+        self._holds: tuple[Hold, ...] = ()
+        self._pass_holds: dict[Hold, None] = {}
         self._position: int | None = None
         self._pending: deque[WantedBlob] = deque()
         self._missing = MissingBlobs()
@@ -215,6 +222,11 @@ class ReplicaRepairer:
         if len(self._suspected) < PENDING_MAX:
             due_s = self._ports.clock.monotonic_s() + IN_FLIGHT_GRACE_MS / 1000
             self._suspected.append(WantedBlob(blob_id, due_s=due_s))
+
+    def holds(self) -> Sequence[Hold]:
+        """Returns the reasons why the last pass left blobs missing. Thread-safe."""
+        is_enabled = self._ports.members.is_rebalancing_enabled
+        return [each for each in self._holds if each != blob_holds.PAUSED or not is_enabled]
 
     def fragment_counts(self) -> frozenset[int]:
         """Returns the fragment counts of the known erasure-coded blobs. Thread-safe."""
@@ -275,7 +287,7 @@ class ReplicaRepairer:
         yield from self._run_queued(())
         is_current = self._was_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
-        is_at_end = self._read_log()
+        is_at_end, unreported_bytes = yield from self._follow_log()
         while self._reported_damaged:
             self._damaged.add(blob_id := self._reported_damaged.popleft())
             self._missing.setdefault(blob_id, WantedBlob(blob_id))
@@ -289,14 +301,18 @@ class ReplicaRepairer:
         self._verify_fragments()
         self._follow_overflow()
         self._report_missing()
+        self._pass_holds = {}
         if self._missing:
             try:
                 yield from self._fetch_missing()
             finally:
                 self._at_risk.clear()
             self._report_missing()
+        self._holds = tuple(self._pass_holds)
         self._save_cursor()
         yield from self._lost.review(self._ports.index, self.queue_repair)
+        if unreported_bytes:  # The job must not become idle while it can read more of the log.
+            yield unreported_bytes
 
     def _follow_changes(self, *, is_current: bool) -> None:
         """Starts a scan for missing blobs if the placement or the devices have changed."""
@@ -369,6 +385,22 @@ class ReplicaRepairer:
         return RepairProgress(remaining_bytes, rate, self._ports.clock.wall_ms() if rate else 0)
 
     # --- Blobs referenced by the log
+
+    def _follow_log(self) -> Generator[int, None, tuple[bool, int]]:
+        """Reads a bounded part of the log.
+
+        Returns:
+            Whether all applied commands have been read, and a cost that is above 0 only if the next
+                pass can read more commands at once.
+        """
+        for _ in range(_READS_PER_PASS_MAX):
+            position = self._position
+            is_at_end = self._read_log()
+            assert self._position is not None, "reading the log loads the position"
+            if is_at_end or self._position == position:
+                return is_at_end, 0
+            yield _RECORD_COST_BYTES * (self._position - (position or self._position))
+        return False, _RECORD_COST_BYTES
 
     def _read_log(self) -> bool:
         """Reads the next commands from the log, and queues the blobs that they reference.
@@ -735,13 +767,18 @@ class ReplicaRepairer:
         wanted.missing_since_s = None
         is_postponed = wanted.has_failed and self._ports.clock.monotonic_s() < wanted.due_s
         if is_postponed and blob_id in self._damaged:
+            self._pass_holds[blob_holds.REPLACEMENT_FAILED] = None
             return False
         is_degraded = census.spare_count < full_spare_count(
             blob_id, members.map.policy.replica_count
         )
-        return members.local_name not in census.unreachable and (
-            members.is_rebalancing_enabled or is_degraded or blob_id in self._damaged
-        )
+        if members.local_name in census.unreachable:
+            self._pass_holds[blob_holds.DEVICE_UNREADABLE] = None
+            return False
+        if not (members.is_rebalancing_enabled or is_degraded or blob_id in self._damaged):
+            self._pass_holds[blob_holds.PAUSED] = None
+            return False
+        return True
 
     def _is_stored_locally(self, census: Census) -> bool:
         if coding_of(census.blob_id) is None:
@@ -753,6 +790,8 @@ class ReplicaRepairer:
         wanted, now_s = self._missing[census.blob_id], self._ports.clock.monotonic_s()
         self._report_unrecoverable(wanted)
         if not (census.is_lost and self._ports.is_current()):
+            hold = blob_holds.NOT_CURRENT if census.is_lost else blob_holds.SOURCES_UNAVAILABLE
+            self._pass_holds[hold] = None
             wanted.missing_since_s = None
         elif wanted.missing_since_s is None:
             wanted.missing_since_s = now_s
@@ -814,7 +853,10 @@ class ReplicaRepairer:
         is_held = members.local_name in census.fragment_numbers
         has_duplicate = is_held and blob_id not in self._damaged
         with self._ports.lock:
-            if number is None or (has_duplicate and not self._removal.is_settled()):
+            if number is None:
+                return False
+            if has_duplicate and not self._removal.is_settled():
+                self._pass_holds[blob_holds.unsettled(is_current=self._was_current)] = None
                 return False
 
         def may_store() -> bool:

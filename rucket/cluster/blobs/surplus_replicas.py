@@ -14,6 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.blobs import blob_holds
 from rucket.cluster.blobs.census import BLOBS_PER_CENSUS
 from rucket.cluster.blobs.group_references import (
     REPLICATED,
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.cluster.placement import ClusterMap
+    from rucket.model.holds import Hold
     from rucket.model.names import BlobId
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
@@ -95,6 +97,7 @@ class SurplusReplicaRemover:
         self._retry_s = float("-inf")
         self._running: Iterator[int] | None = None
         self._drained_map: ClusterMap | None = None
+        self._unsettled: Hold | None = None
 
     @property
     def is_drained(self) -> bool:
@@ -104,6 +107,18 @@ class SurplusReplicaRemover:
         """
         return self._drained_map is self._ports.members.map
 
+    def holds(self) -> Sequence[Hold]:
+        """Returns the reason why surplus files are being kept, if any. Thread-safe."""
+        members = self._ports.members
+        if not members.is_rebalancing_enabled:
+            return (blob_holds.PAUSED,)
+        if self._unsettled is not None:
+            return (self._unsettled,)
+        if not self._remaining_counts:
+            return ()
+        is_reachable = not any(peer.is_unreachable for peer in members.peers)
+        return (blob_holds.HOLDERS_INCOMPLETE if is_reachable else blob_holds.HOLDERS_UNAVAILABLE,)
+
     def step(self) -> int:
         """Continues the scan. Returns the step's cost in bytes, or 0 if no work remains."""
         self._follow_placement()
@@ -111,7 +126,12 @@ class SurplusReplicaRemover:
             self._running = self._drained_map = None
             if not self._is_in_placement():
                 self._next_full_s = float("-inf")
+            # The routine scan after a start is not work that is known to be waiting.
+            has_work = self._earlier_maps or self._remaining_counts or not self._is_in_placement()
+            hold = blob_holds.unsettled(is_current=self._ports.is_current())
+            self._unsettled = hold if has_work else None
             return 0
+        self._unsettled = None
         now_s = self._ports.clock.monotonic_s()
         if self._running is None:
             if not self._ports.members.is_rebalancing_enabled:

@@ -43,7 +43,10 @@ async def list_jobs(context: GatewayContext) -> JobsView:
                 state = JobState.RUNNING if is_moving else JobState.WAITING
                 if JobName.REBALANCE in paused:
                     state = JobState.PAUSED
-                nodes[name] = (*jobs, JobStatus(JobName.REBALANCE, state))
+                # Rebalancing has no steps of its own. It ends when the surplus files are gone.
+                surplus = next((each for each in jobs if each.name == JobName.SURPLUS), None)
+                holds = () if surplus is None else surplus.holds
+                nodes[name] = (*jobs, JobStatus(JobName.REBALANCE, state, holds=holds))
     return JobsView(nodes, tuple(sorted(paused)))
 
 

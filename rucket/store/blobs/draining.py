@@ -109,6 +109,7 @@ class DeviceDrain:
 
     Attributes:
         is_empty: Whether a pass has found the device empty.
+        stuck_count: The number of blobs and segments that the last pass could not move.
     """
 
     def __init__(
@@ -121,6 +122,7 @@ class DeviceDrain:
         referenced_by_prefix: Callable[[bytes], Iterator[bytes]] = lambda _: iter(()),
     ) -> None:
         self.is_empty = False
+        self.stuck_count = 0
         self._number = number
         self._files = source.files
         self._mirrors = source.mirrors
@@ -179,6 +181,7 @@ class DeviceDrain:
             yield from self._move_segment(segment_id)
         self._node_blobs.require_present(self._number)
         self._observer.passed(self._skipped_count)
+        self.stuck_count = self._skipped_count
         # The next pass finds blobs that return from quarantine or were still being written.
         self.is_empty = not moved_count
 

@@ -58,6 +58,7 @@ class DeviceRescue:
 
     Attributes:
         is_complete: Whether all referenced blobs exist on other devices.
+        stuck_count: The number of blobs that the last pass could not copy.
     """
 
     def __init__(
@@ -69,6 +70,7 @@ class DeviceRescue:
         observer: DeviceDrainMetrics,
     ) -> None:
         self.is_complete = False
+        self.stuck_count = 0
         self._number = number
         self._source = source
         self._node_blobs = node_blobs
@@ -122,6 +124,7 @@ class DeviceRescue:
     def _finish_pass(self) -> None:
         skipped_count = len(self._skipped) + self._has_listing_failed
         self._observer.passed(skipped_count)
+        self.stuck_count = skipped_count
         self.is_complete = not skipped_count
         self._work = (partial(self._review, blob_id) for blob_id in list(self._skipped))
 

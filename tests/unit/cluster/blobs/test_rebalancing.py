@@ -11,7 +11,9 @@ from rucket.cluster.blobs.census import stored_fragment_number
 from rucket.cluster.blobs.group_references import referenced_among
 from rucket.cluster.blobs.surplus_removal import SETTLED_S
 from rucket.cluster.placement import Policy
+from rucket.jobs.compaction import PacedCompaction
 from rucket.model.names import BlobId
+from rucket.ports.jobs import JobName
 from rucket.runtime.system import SystemRandom
 from rucket.state.rows import find_object_with_content
 from rucket.store.blobs.blob_ids import coding_of, new_file_blob_id
@@ -240,3 +242,27 @@ def test_a_node_that_knows_of_an_earlier_placement_removes_nothing(tmp_path: Pat
 
 def _new_id() -> BlobId:
     return new_file_blob_id(0, SystemRandom())
+
+
+def test_each_wait_of_a_rebalance_is_reported_as_a_hold(moving):
+    moving.put_some()
+    moving.settle()
+    leaving, names = moving.keepings[0], [node.name for node in moving.cluster.nodes]
+    job = PacedCompaction(None, [leaving.excess], 0).job(JobName.SURPLUS)
+
+    def reasons(later_s):
+        leaving.run(later_s)
+        return [each.reason for each in job.holds()]
+
+    assert reasons(1) == []
+    moving.cluster.set_nodes(names, leaving=names[:1])
+    leaving.is_current = False
+    assert reasons(1) == ["no-quorum"]
+    leaving.is_current = True
+    assert reasons(1) == ["placement-unsettled"]
+    assert reasons(SETTLED_S) == ["repair-unfinished"]
+    leaving.members.is_rebalancing_enabled = False
+    assert reasons(1) == ["rebalance-paused"]
+    leaving.members.is_rebalancing_enabled = True
+    moving.settle()
+    assert reasons(1) == []

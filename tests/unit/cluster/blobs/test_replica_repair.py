@@ -277,3 +277,26 @@ def test_the_count_is_unknown_until_a_current_index_has_been_compared(keeping: K
     keeping.is_current = True
     keeping.run()
     assert keeping.is_counted
+
+
+def test_repair_is_not_idle_until_it_has_read_the_log(keeping):
+    for number in range(300):
+        keeping.delete(str(number))
+
+    keeping.run()
+
+    assert (keeping.backlog, keeping.is_counted) == (0, True)
+
+
+def test_repair_reports_a_hold_while_the_sources_of_a_blob_are_down(keeping):
+    keeping.put("a", _written(keeping, b"data"), 4)
+    others = keeping.cluster.nodes[:-1]
+    for node in others:
+        node.stop()
+
+    keeping.run()
+    assert [each.reason for each in keeping.repairer.holds()] == ["node-unavailable"]
+
+    keeping.delete("a")
+    keeping.run()
+    assert keeping.repairer.holds() == []

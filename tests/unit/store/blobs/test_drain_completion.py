@@ -5,9 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from rucket.devices.node_devices import DeviceDrainer
 from rucket.model.errors import DeviceUnavailableError
 from rucket.store.blobs import passes
 from rucket.store.blobs.blob_ids import new_coded_blob_id, new_file_blob_id
+from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.rescue import DeviceRescue
 from tests.unit.fakes import FakeRandom
@@ -96,3 +98,25 @@ def test_an_unmounted_device_is_not_drained(start, kind):
 
     with pytest.raises(DeviceUnavailableError, match="unmounted"):
         _finish(_job(kind, node, [copies[0][0]]))
+
+
+@pytest.mark.parametrize("flag", [None, DeviceFlag.FAILED, DeviceFlag.LOST])
+def test_a_drain_that_cannot_finish_reports_a_hold(start, flag):
+    copies = segment_of([9000])
+    start().blobs.store_replicas(copies)
+    node = start(TWO, draining=[0])
+    node.overwrite(copies[0][0], 1000, b"damage")
+    flags = SimpleNamespace(has=lambda _, wanted: wanted is flag)
+    drainer = DeviceDrainer(
+        SimpleNamespace(by_number=node.devices, blobs=node.blobs, flags=flags),
+        SimpleNamespace(number=0, path="/disk"),
+        None,
+        lambda prefix: (each for each, _ in copies if each.startswith(prefix)),
+        SimpleNamespace(moved=lambda _: None, passed=lambda _: None),
+    )
+    assert drainer.holds() == ()
+
+    while drainer.step():
+        pass
+
+    assert [each.reason for each in drainer.holds()] == ["device-blocked"]

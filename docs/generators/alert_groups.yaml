@@ -67,6 +67,9 @@ rucket-integrity:
   RucketScrubLate:
     summary: Scrub of node {{ $labels.node }} in region {{ $labels.region }} is overdue
     description: The scrubber has not completed a cycle for 14 days. Raise storage.scrub.max_bytes_per_s.
+  RucketScrubTooSlow:
+    summary: Scrubber of node {{ $labels.node }} in region {{ $labels.region }} is missing its cycle
+    description: A scrub cycle takes at least {{ $value | humanizePercentage }} of the time that storage.scrub.cycle_days allows.
   RucketCheckpointsFail:
     summary: Checkpoints are failing on node {{ $labels.node }} of region {{ $labels.region }}
     description: The write-ahead log grows until a checkpoint succeeds. Check the server log for the cause.

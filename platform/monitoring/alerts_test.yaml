@@ -128,6 +128,19 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: []
+  - name: "The scrubber of node a misses a cycle and meets the next, while node b is always in time"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_scrub_cycle_duration_ratio{region="eu", node="a"}', values: "0.9x5 1.2x10 0.7x10"}
+      - {series: 'rucket_scrub_cycle_duration_ratio{region="eu", node="b"}', values: "0.75x27"}
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RucketScrubTooSlow", node="a"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
   - name: "Lifecycle rules wait for two hours in region eu, and briefly in region us"
     interval: 1m
     input_series:

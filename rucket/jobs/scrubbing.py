@@ -42,6 +42,7 @@ from rucket.jobs.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
 from rucket.jobs.row_scrubbing import scrub_rows
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
+from rucket.jobs.scrub_pace import ScrubPace, ScrubRate
 from rucket.jobs.throttle import pause_s
 from rucket.model.errors import (
     CorruptionError,
@@ -58,7 +59,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.jobs.blob_scrubbing import BlobsToScrub
-    from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.observe.job_metrics import ScrubMetrics
     from rucket.ports.blobs import BlobSource
@@ -67,21 +67,18 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.state.inspection.blob_users import BlobUser
 
+__all__ = ["ScrubPace", "ScrubPorts", "Scrubber"]
+
 QUARANTINE_REPORT_FORMAT_VERSION: Final = 1
 SEARCHES_PER_CYCLE_MAX: Final = 100
 """Maximum number of times per cycle that the scrubber searches for the objects that use damaged
 blobs. Each search reads all rows.
 """
 
-AUTOMATIC_BYTES_PER_S_MIN: Final = 16 * 1024 * 1024
 PARALLEL_BYTES_PER_S_MIN: Final = 64 * 1024 * 1024
 """From this rate on, the devices are read in parallel, because one hard disk may be too slow."""
 
-_READING_SHARE: Final = 0.75
-"""The automatic rate reads all blobs in this share of a cycle. The rest is for rows and delays."""
-
 _PARALLEL_STEP_S: Final = 0.25
-_USAGE_INTERVAL_S: Final = 10 * 60.0
 _RETRY_S: Final = 60.0
 _SAVE_INTERVAL_S: Final = 30.0
 _IDLE_S_MAX: Final = 60.0
@@ -104,24 +101,6 @@ _ADVICE_IN_REGION: Final = (
 )
 
 _logger = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class ScrubPace:
-    """The schedule and rate limit of the scrubber.
-
-    Attributes:
-        cycle_s: The time between the starts of consecutive cycles.
-        bytes_per_s_max: The read rate limit. Each row and each opened file also counts toward the
-            limit as a fixed number of bytes. If the limit is 0, it follows from `used_bytes`.
-        throttle: The I/O budget shared with other jobs.
-        used_bytes: Returns the used space of all devices. This call blocks.
-    """
-
-    cycle_s: float
-    bytes_per_s_max: int
-    throttle: Throttle | None = None
-    used_bytes: Callable[[], int] = lambda: 0
 
 
 class CursorStore(Protocol):
@@ -233,7 +212,8 @@ class Scrubber:
         self._saved_at_s = 0.0
         self._search_count = 0
         self._page: ParallelPage | None = None
-        self._used_bytes, self._measured_s = 0, float("-inf")
+        self._rate = ScrubRate(pace, ports.index, ports.tasks, ports.clock)
+        self._last_duration_s = 0.0
         # Whether this process has verified all rows so far without finding damage.
         self._is_index_clean = False
 
@@ -282,7 +262,8 @@ class Scrubber:
                 self._report_progress(cursor)
                 return min(idle_s, _IDLE_S_MAX)
             cursor = self._new_cycle(cursor.last_completed_ms)
-        started_s, bytes_per_s = self._ports.clock.monotonic_s(), await self._bytes_per_s(cursor)
+        started_s = self._ports.clock.monotonic_s()
+        bytes_per_s = await self._rate.bytes_per_s(self._age_s(cursor))
         result = await self._verify_in_parallel(cursor, bytes_per_s)
         if result is None:
             result = await tasks.run_blocking(self._verify_and_report, cursor)
@@ -291,17 +272,21 @@ class Scrubber:
             await self._report(result.findings)
         await self._advance(cursor, result)
         elapsed_s = self._ports.clock.monotonic_s() - started_s
-        return pause_s(result.cost_bytes, bytes_per_s, self._pace.throttle, elapsed_s)
+        delay_s = pause_s(result.cost_bytes, bytes_per_s, self._pace.throttle, elapsed_s)
+        self._report_duration(result.cursor, delay_s)
+        return delay_s
 
-    async def _bytes_per_s(self, cursor: ScrubCursor) -> float:
-        """Returns the configured rate, or else a rate that completes the cycle in time."""
-        pace, now_s = self._pace, self._ports.clock.monotonic_s()
-        if pace.bytes_per_s_max or cursor.stage is not ScrubStage.BLOBS:
-            return pace.bytes_per_s_max or AUTOMATIC_BYTES_PER_S_MIN
-        if now_s - self._measured_s >= _USAGE_INTERVAL_S:
-            self._measured_s = now_s
-            self._used_bytes = await self._ports.tasks.run_blocking(pace.used_bytes)
-        return max(AUTOMATIC_BYTES_PER_S_MIN, self._used_bytes / (_READING_SHARE * pace.cycle_s))
+    def _report_duration(self, cursor: ScrubCursor, delay_s: float) -> None:
+        """Reports a cycle that is too long from its deadline until a cycle completes in time."""
+        duration_s = self._age_s(cursor)
+        if cursor.stage is ScrubStage.RESTING:
+            self._last_duration_s = duration_s
+        else:
+            duration_s = max(duration_s + delay_s, self._last_duration_s)
+        self._ports.observer.lasted(duration_s / self._pace.cycle_s)
+
+    def _age_s(self, cursor: ScrubCursor) -> float:
+        return (self._ports.clock.wall_ms() - cursor.cycle_started_ms) / _MS_PER_S
 
     async def _verify_in_parallel(
         self, cursor: ScrubCursor, bytes_per_s: float
@@ -417,7 +402,7 @@ class Scrubber:
         return ScrubCursor(started_ms, table=int(min(Table)), last_completed_ms=last_completed_ms)
 
     def _idle_s(self, cursor: ScrubCursor) -> float:
-        age_s = (self._ports.clock.wall_ms() - cursor.cycle_started_ms) / _MS_PER_S
+        age_s = self._age_s(cursor)
         # If the clock was set back, the pause must not last longer than a cycle.
         return 0.0 if age_s < 0 else self._pace.cycle_s - age_s
 

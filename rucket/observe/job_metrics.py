@@ -131,12 +131,22 @@ class ScrubMetrics:
             "Progress of the current scrub cycle, from 0 to 1. Stays at 1 between cycles.",
             mode="max",
         )
+        self._duration = gauge(
+            "rucket_scrub_cycle_duration_ratio",
+            "Duration of the current or the last scrub cycle, whichever is longer, divided by "
+            "storage.scrub.cycle_days. Above 1, the scrubber is missing its cycle.",
+            mode="max",
+        )
 
     def verified(self, row_count: int, blob_count: int, size_bytes: int) -> None:
         """Counts the rows, complete blobs and blob bytes that have been verified."""
         self._rows.inc(row_count)
         self._blobs.inc(blob_count)
         self._bytes.inc(size_bytes)
+
+    def lasted(self, ratio: float) -> None:
+        """Records the duration of a cycle as a multiple of its allowed time."""
+        self._duration.set(ratio)
 
     def found(self, kind: str) -> None:
         """Records an instance of corruption."""

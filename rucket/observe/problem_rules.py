@@ -52,6 +52,8 @@ _ROUTINE_HOLDS: Final = (
     HoldReason.BACKUP_RUNNING,
     HoldReason.READS_OPEN,
     HoldReason.IMPORT_UNFINISHED,
+    HoldReason.PLACEMENT_UNSETTLED,
+    HoldReason.REPAIR_UNFINISHED,
 )
 """The holds that last for hours on a healthy server."""
 
@@ -220,6 +222,14 @@ RULES: Final = (
         scrub_older_than(cycles=2),
         "The scrub of node {here} is overdue",
         "The scrubber has not completed a cycle for {duration}.",
+    ),
+    Rule(
+        "RucketScrubTooSlow",
+        _WARNING,
+        0,
+        above("rucket_scrub_cycle_duration_ratio", 1),
+        "The scrubber of node {here} is missing its cycle",
+        "A scrub cycle takes at least {percent} of the time that storage.scrub.cycle_days allows.",
     ),
     Rule(
         "RucketCheckpointsFail",

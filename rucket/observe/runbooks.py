@@ -170,6 +170,15 @@ RUNBOOKS: Final = {
         "If the scrubber is running but too slow, raise `storage.scrub.max_bytes_per_s` to speed "
         "it up. Alternatively, raise `storage.scrub.cycle_days` to give it more time.",
     ),
+    "RucketScrubTooSlow": _runbook(
+        "jobs.md#the-scrubber",
+        "If the node was down or the `scrub` job was paused, no action is needed. The alert ends "
+        "when the next cycle completes in time.",
+        "If `storage.scrub.max_bytes_per_s` or `jobs.max_bytes_per_s` is set, raise it, or set it "
+        "to 0 for an automatic rate.",
+        "Otherwise, the devices or the CPU are the limit. Raise `storage.scrub.cycle_days`, or add "
+        "nodes.",
+    ),
     "RucketCheckpointsFail": _runbook(
         "troubleshooting.md#alerts",
         "Run `rucket admin job list` to see why the `checkpoints` job failed.",

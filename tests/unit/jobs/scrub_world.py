@@ -65,12 +65,16 @@ class Watcher:
         self.rows = self.blobs = self.bytes = 0
         self.kinds: list[str] = []
         self.ratios: list[float] = []
+        self.durations: list[float] = []
         self.last_completed_ms = 0
 
     def verified(self, row_count: int, blob_count: int, size_bytes: int) -> None:
         self.rows += row_count
         self.blobs += blob_count
         self.bytes += size_bytes
+
+    def lasted(self, ratio: float) -> None:
+        self.durations.append(ratio)
 
     def found(self, kind: str) -> None:
         self.kinds.append(kind)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.jobs import blob_scrubbing, scrubbing
+from rucket.jobs import blob_scrubbing, scrub_pace, scrubbing
 from rucket.jobs.row_scrubbing import OPEN_COST_BYTES
 from rucket.jobs.scrubbing import Scrubber, ScrubPace
 from tests.unit.jobs.scrub_world import CYCLE_S, ScrubWorld
@@ -35,3 +35,39 @@ def test_parallel_reads_verify_every_byte_and_report_damage(monkeypatch, first_s
 
     assert (scrub.watcher.blobs, scrub.watcher.bytes) == (150, 150 * 250)
     assert scrub.watcher.kinds == [scrubbing.FindingKind.BLOB_MISSING]
+
+
+def _small_objects(count):
+    scrub = ScrubWorld()
+    for number in range(count):
+        scrub.put(str(number), b"data")
+    return scrub
+
+
+def test_the_automatic_rate_allows_for_many_small_objects():
+    scrub = _small_objects(1000)
+
+    assert 1.0 < scrub.cycle(Scrubber(scrub.scrubber()._ports, ScrubPace(3.0, 0))) < 3.0
+    assert max(scrub.watcher.durations) < 1
+
+
+def test_a_cycle_that_is_running_late_speeds_up(monkeypatch):
+    scrub = _small_objects(1000)
+    monkeypatch.setattr(scrub_pace, "_VERSION_COST_BYTES", 110 * 1024)
+
+    assert scrub.cycle(Scrubber(scrub.scrubber()._ports, ScrubPace(3.0, 0))) < 3.0
+
+
+def test_a_missed_cycle_is_reported_until_a_cycle_completes_in_time():
+    scrub = _small_objects(100)
+    scrubber = Scrubber(scrub.scrubber()._ports, ScrubPace(5.0, 1 << 20))
+    scrub.cycle(scrubber)
+    assert scrub.watcher.durations[0] < 1 < scrub.watcher.durations[-2]
+
+    for number in range(100):
+        scrub.delete(str(number))
+    scrub.watcher.durations.clear()
+    scrub.cycle(scrubber)
+
+    *running, completed = scrub.watcher.durations
+    assert completed < 1 < min(running)

@@ -49,6 +49,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "DeviceUndrainable": [("storage_device_undrainable", 0, 1)],
     "DamageFound": [("scrub_errors_total", 0, 1)],
     "ScrubLate": [("scrub_last_cycle_completed_timestamp_seconds", _NOW_S - 14 * _DAY_S, 1)],
+    "ScrubTooSlow": [("scrub_cycle_duration_ratio", 1, 1.01)],
     "CheckpointsFail": [("checkpoint_failed_total", 0, 1)],
     "LeaderMissing": [("cluster_has_leader", 1, 0)],
     "QuorumOutOfReach": [("cluster_voters_in_reach", 3, 2), ("cluster_voters", 5, 5)],

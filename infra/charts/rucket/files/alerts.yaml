@@ -140,9 +140,9 @@ groups:
       runbook: docs/guides/encryption.md#missing-keys
   - alert: RucketJobHeld
     expr: |-
-      rucket_job_held_seconds{reason=~"backup-running|reads-open|import-unfinished"} > 86400
+      rucket_job_held_seconds{reason=~"backup-running|reads-open|import-unfinished|placement-unsettled|repair-unfinished"} > 86400
       or
-      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|upgrade-unfinished|restore-unfinished|regions-unconfigured|not-joined|region-unavailable|region-behind|regions-uncompared|target-behind|changes-lost"} > 15
+      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|upgrade-unfinished|restore-unfinished|regions-unconfigured|not-joined|region-unavailable|region-behind|regions-uncompared|target-behind|changes-lost|node-unavailable|rebalance-paused|device-blocked"} > 15
       or
       rucket_job_held_seconds{reason="paused"} > 0
     for: 30m
@@ -190,6 +190,14 @@ groups:
     annotations:
       summary: Scrub of node {{ $labels.node }} in region {{ $labels.region }} is overdue
       description: The scrubber has not completed a cycle for 14 days. Raise storage.scrub.max_bytes_per_s.
+      runbook: docs/guides/jobs.md#the-scrubber
+  - alert: RucketScrubTooSlow
+    expr: rucket_scrub_cycle_duration_ratio > 1
+    labels:
+      severity: warning
+    annotations:
+      summary: Scrubber of node {{ $labels.node }} in region {{ $labels.region }} is missing its cycle
+      description: A scrub cycle takes at least {{ $value | humanizePercentage }} of the time that storage.scrub.cycle_days allows.
       runbook: docs/guides/jobs.md#the-scrubber
   - alert: RucketCheckpointsFail
     expr: increase(rucket_checkpoint_failed_total[1h]) > 0

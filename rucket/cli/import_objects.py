@@ -101,6 +101,37 @@ def import_objects(
             show_default=False,
         ),
     ] = None,
+    prefix: Annotated[
+        str, typer.Option(metavar="TEXT", help="Copy and remove only keys with this prefix.")
+    ] = "",
+    accept_partial: Annotated[
+        bool,
+        typer.Option(
+            "--accept-partial",
+            help="Finish with --prefix, although no later pass can copy the other keys.",
+        ),
+    ] = False,
+    current_only: Annotated[
+        bool,
+        typer.Option(
+            "--current-only", help="Copy only the current objects, without their version IDs."
+        ),
+    ] = False,
+    keep_acls: Annotated[
+        bool,
+        typer.Option(
+            "--keep-acls",
+            help="Do not make empty buckets ignore ACLs. ACL headers can then make uploads public.",
+        ),
+    ] = False,
+    strip_slashes: Annotated[
+        bool | None,
+        typer.Option(
+            "--strip-slashes/--keep-slashes",
+            help="Make new buckets treat the key /a as a.  [default: if the source is MinIO]",
+            show_default=False,
+        ),
+    ] = None,
     concurrency: Annotated[
         int, typer.Option(metavar="N", min=1, max=128, help="Number of parallel transfers.")
     ] = CONCURRENCY,
@@ -157,7 +188,14 @@ def import_objects(
     """Copy buckets from another S3 store, with all versions and their IDs."""
     if accept_missing and not finish:
         raise ConfigurationError("--accept-missing requires --finish")
-    names = _parse_buckets(buckets or [])
+    if accept_partial != (finish and bool(prefix)):
+        raise ConfigurationError(
+            "--accept-partial requires --finish and --prefix"
+            if accept_partial
+            else "--finish ends the import of the whole bucket, so no later pass could copy the "
+            "keys outside --prefix. Omit --prefix, or pass --accept-partial"
+        )
+    names = parse_buckets(buckets or [])
     options = Options(
         is_dry_run=dry_run,
         finishes=finish,
@@ -168,6 +206,11 @@ def import_objects(
         skips_tags=skip_tags,
         skips_locks=skip_locks,
         has_opaque_etags=opaque_etags,
+        prefix=prefix,
+        is_current_only=current_only,
+        keeps_acls=keep_acls,
+        strips_slashes=strip_slashes,
+        estimates_downtime=True,
         concurrency=concurrency,
         page_size=page_size,
         throttle=None if bandwidth_limit is None else _throttle(bandwidth_limit),
@@ -195,7 +238,8 @@ def import_objects(
                 f"{source.url} is both the source and the destination. Select Rucket with -e"
             )
         with ImportProgress(clock) as progress:
-            return await ObjectImport(source, target, options, progress).run(chosen)
+            job = ObjectImport(source, target, options, progress)
+            return await job.run(chosen, is_whole_store=not names)
 
     started_s = clock.monotonic_s()
     reports = with_rucket(endpoint, config, run)
@@ -222,7 +266,7 @@ def import_status(
     """Show the state of each bucket's object import."""
 
     async def run(target: S3Connection, _: ExitStack) -> list[dict[str, Any]]:
-        names = list(_parse_buckets(buckets or []).values()) or await list_buckets(target)
+        names = list(parse_buckets(buckets or []).values()) or await list_buckets(target)
         found = [await _existing_bucket(target, name) for name in names]
         return [{"bucket": each.name, **msgspec.structs.asdict(each.state)} for each in found]
 
@@ -247,7 +291,7 @@ def abandon_import(
     config: ConfigOption = None,
 ) -> None:
     """End an unfinished object import, and open the bucket for writes. The copies are kept."""
-    (name,) = _parse_buckets([bucket]).values()
+    (name,) = parse_buckets([bucket]).values()
 
     async def run(target: S3Connection, _: ExitStack) -> None:
         await (await _existing_bucket(target, name)).control(ImportControl("abandon"))
@@ -263,13 +307,14 @@ async def _existing_bucket(target: S3Connection, name: str) -> TargetBucket:
     return bucket
 
 
-def _parse_buckets(arguments: list[str]) -> dict[str, str]:
+def parse_buckets(arguments: list[str]) -> dict[str, str]:
+    """Maps the names in the source to the names in Rucket."""
     names: dict[str, str] = {}
     for argument in arguments:
         match = _BUCKET.fullmatch(argument)
         if match is None:
             raise ConfigurationError(
-                f"{argument!r} is not a bucket name. An import always covers a whole bucket"
+                f"{argument!r} is not a bucket name. To select keys, pass --prefix"
             )
         old, new = match[1], match[2] or match[1]
         if old in names or new in names.values():

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _BAR_INTERVAL_S: Final = 0.1
 _LOG_INTERVAL_S: Final = 30.0
+_MINUTE_S: Final = 60
 _VERSION_COST_BYTES: Final = 64 * 1024
 """The weight of a request in the progress bar, so that small objects also move the bar."""
 
@@ -98,6 +99,18 @@ def print_reports(reports: Sequence[BucketReport], options: Options, elapsed_s: 
         for label, text in _rows(report, options):
             typer.echo(printable(f"  {label:<16}{text}"))
     typer.echo(f"\nThe pass took {elapsed_s:,.1f} s. {_conclusion(reports, options)}")
+    if any(each.downtime_s is not None for each in reports):
+        full_s = sum(each.downtime_s or 0 for each in reports)
+        short_s = sum(each.downtime_without_recheck_s or 0 for each in reports)
+        typer.echo(
+            f"Estimated downtime for a last pass: {_duration(full_s)}, or {_duration(short_s)} "
+            "with --no-recheck, plus the time to copy new changes."
+        )
+
+
+def _duration(seconds: float) -> str:
+    minutes = round(seconds / _MINUTE_S)
+    return f"{seconds:,.1f} s" if seconds < 10 * _MINUTE_S else f"{minutes:,} min"
 
 
 def _rows(report: BucketReport, options: Options) -> list[tuple[str, str]]:
@@ -106,7 +119,7 @@ def _rows(report: BucketReport, options: Options) -> list[tuple[str, str]]:
         if options.is_dry_run
         else ("copied", "updated", "removed")
     )
-    was_listed = not report.error or report.versions + report.delete_markers
+    was_listed = (report.is_covered and not report.error) or report.versions + report.delete_markers
     rows: list[tuple[object, str, str]] = [
         (
             was_listed,
@@ -137,6 +150,11 @@ def _rows(report: BucketReport, options: Options) -> list[tuple[str, str]]:
         ),
         (report.updated, updated, f"{report.updated:,}"),
         (report.removed, removed, f"{report.removed:,}"),
+        (
+            report.disputed_keys,
+            "disputed",
+            f"{report.disputed_keys:,} keys differed between listings, and were requested directly",
+        ),
         (report.deferred, "deferred", f"{report.deferred:,} changed in the source during the pass"),
         (report.failed, "failed", f"{report.failed:,}, named on standard error"),
         (

@@ -21,6 +21,10 @@ if TYPE_CHECKING:
 IMPORT: Final = "import"
 """The name of the `ImportState` document in `BucketInfo.configurations`."""
 
+ADDITIONS: Final = "adding"
+"""The pass ID for adding versions after an import has ended. Such a request changes no existing
+version, and cannot displace the current version of a key."""
+
 CHANGES_MAX: Final = 256
 MANIFEST_BYTES_MAX: Final = 4 * 1024 * 1024
 BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -52,12 +56,27 @@ class ImportState(msgspec.Struct, frozen=True):
     changed_hlc: int = 0
 
 
-class ImportControl(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class BucketModes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The behaviors that an empty bucket adopts before its first pass.
+
+    Attributes:
+        is_new: Whether the client has created the bucket. Any other bucket adopts the behaviors
+            only if it has neither an ACL nor an Object Ownership setting.
+    """
+
+    ignores_acls: bool = False
+    strips_slashes: bool = False
+    expires_uploads: bool = False
+    is_new: bool = False
+
+
+class ImportControl(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """Begins a pass from `source`, finishes the import after `pass_id`, or abandons the import."""
 
     action: Literal["begin", "finish", "abandon"]
     source: Annotated[str, msgspec.Meta(max_length=1024)] = ""
     pass_id: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    modes: BucketModes | None = None
 
 
 class ImportedPart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

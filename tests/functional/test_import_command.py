@@ -55,7 +55,7 @@ def test_a_bucket_is_closed_until_its_import_is_finished_or_abandoned(store, run
     ("line", "exit_code", "message"),
     [
         ("objects URL/photos", 2, "Name the buckets after the URL"),
-        ("objects URL photos/2020", 2, "whole bucket"),
+        ("objects URL photos/2020", 2, "--prefix"),
         ("objects URL one:same two:same", 2, "repeats a bucket"),
         ("objects URL photos", 2, "both the source and the destination"),
         ("objects URL --bandwidth-limit fast", 2, "such as 50MiB"),

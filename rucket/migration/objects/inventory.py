@@ -6,20 +6,22 @@ handles both cases in constant memory. SQLite unlinks the file at once, so a cra
 
 from __future__ import annotations
 
-import hashlib
 from contextlib import closing, contextmanager
-from itertools import groupby, islice, pairwise
+from itertools import groupby, islice
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import apsw
 import msgspec
 
-from rucket.migration.objects.listing import Listed
+from rucket.migration.objects.views import COLUMNS, Views, decode_row
 from rucket.model.errors import OperatingError
 from rucket.model.imports import StoredVersion
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
+
+    from rucket.migration.objects.listing import Listed
 
 _LOOKAHEAD: Final = 1000
 _ORDER_BITS: Final = 16
@@ -28,9 +30,6 @@ _ORDER_GAP: Final = 16
 
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -16384;
-CREATE TABLE listed (
-    key, id, position, modified_ms, is_latest, is_marker, entry, PRIMARY KEY (key, id)
-) WITHOUT ROWID;
 CREATE TABLE stored (key, id, is_imported, entry, PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE absent (entry);
 BEGIN;
@@ -38,15 +37,15 @@ BEGIN;
 
 # Dates can tie or run backwards, so the listing's order counts if it starts with the current
 # version. Dates decide if the store might list a key's delete markers apart from its versions.
-_OLDEST_FIRST: Final = """
-SELECT key, listed.entry, stored.entry
+_OLDEST_FIRST: Final = f"""
+SELECT {COLUMNS}, stored.entry
 FROM (
     SELECT key, min(position) = min(position) FILTER (WHERE is_latest)
         AND (? OR min(is_marker) = max(is_marker)) AS is_ordered
     FROM listed GROUP BY key
 ) CROSS JOIN listed USING (key) LEFT JOIN stored USING (key, id)
 ORDER BY key, is_latest, iif(is_ordered, 0, modified_ms), position DESC
-"""
+"""  # noqa: S608 -- the columns are a constant
 _UNLISTED: Final = """
 SELECT entry FROM stored WHERE is_imported
 AND NOT EXISTS (SELECT 1 FROM listed WHERE key = stored.key AND id = stored.id)
@@ -56,7 +55,6 @@ SELECT entry, key IN (SELECT key FROM listed) FROM stored WHERE NOT is_imported
 """
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_listed: Final = msgspec.msgpack.Decoder(Listed).decode
 _decode_stored: Final = msgspec.msgpack.Decoder(StoredVersion).decode
 
 
@@ -79,27 +77,15 @@ class Pair(NamedTuple):
 
 
 class Inventory:
-    """The versions that one listing of each store has returned."""
+    """The versions of both stores. `views` holds the source's listings."""
 
     def __init__(self, database: apsw.Connection) -> None:
         self._database = database
-        self._position = 0
-        self._is_interleaved = False
+        self.views = Views(database)
 
-    def add_listed(self, page: Sequence[Listed]) -> int:
-        """Records a page of the source's listing, and returns the number of new entries."""
-        switches = sum(a.is_delete_marker != b.is_delete_marker for a, b in pairwise(page))
-        self._is_interleaved |= switches > 1
-        before = self._database.total_changes()
-        self._database.executemany(
-            "INSERT OR IGNORE INTO listed VALUES (?, ?, ?, ?, ?, ?, ?)",
-            [
-                (v.key, v.version_id, n, v.modified_ms, v.is_latest, v.is_delete_marker, _encode(v))
-                for n, v in enumerate(page, self._position)
-            ],
-        )
-        self._position += len(page)
-        return self._database.total_changes() - before
+    def clear_stored(self) -> None:
+        """Forgets Rucket's listing."""
+        self._database.execute("DELETE FROM stored")
 
     def add_stored(self, page: Sequence[StoredVersion]) -> None:
         """Records a page of Rucket's listing."""
@@ -108,21 +94,15 @@ class Inventory:
             [(each.key, each.version_id, each.is_imported, _encode(each)) for each in page],
         )
 
-    def fingerprint(self) -> bytes:
-        """Returns a digest of the source's listing."""
-        digest = hashlib.sha256()
-        for (entry,) in self._rows("SELECT entry FROM listed ORDER BY key, id"):
-            digest.update(entry)
-        return digest.digest()
-
     def pairs(self, newest_ms: int) -> Iterator[Pair]:
         """Yields the source's versions by key, oldest first.
 
         Stored versions keep their order if possible. `newest_ms` limits the time in a new order,
         because the source's clock may be ahead of Rucket's clock.
         """
-        for _, rows in groupby(self._rows(_OLDEST_FIRST, self._is_interleaved), lambda row: row[0]):
-            versions = ((_decode_listed(a), b and _decode_stored(b)) for _, a, b in rows)
+        all_rows = self._rows(_OLDEST_FIRST, self.views.is_interleaved)
+        for _, rows in groupby(all_rows, itemgetter(0)):
+            versions = ((decode_row(row), row[-1] and _decode_stored(row[-1])) for row in rows)
             order = 0
             while window := list(islice(versions, _LOOKAHEAD)):
                 ceilings = [2**63]
@@ -145,6 +125,16 @@ class Inventory:
                 break
         return key
 
+    def imported(self) -> Iterator[StoredVersion]:
+        """Yields all imported versions."""
+        rows = self._rows("SELECT entry FROM stored WHERE is_imported")
+        return (_decode_stored(entry) for (entry,) in rows)
+
+    def newest_stored(self, key: str) -> StoredVersion | None:
+        """Returns the current version or delete marker of a key in Rucket."""
+        rows = self._rows("SELECT entry FROM stored WHERE key = ?", key)
+        return max((_decode_stored(entry) for (entry,) in rows), key=_order_of, default=None)
+
     def not_imported(self) -> Iterator[tuple[StoredVersion, bool]]:
         """Yields each version from another writer, and whether the source also has its key."""
         return ((_decode_stored(a), bool(b)) for a, b in self._rows(_NOT_IMPORTED))
@@ -152,6 +142,10 @@ class Inventory:
     def add_absent(self, version: StoredVersion) -> None:
         """Records that the source has confirmed the absence of a version."""
         self._database.execute("INSERT INTO absent VALUES (?)", (_encode(version),))
+
+    def clear_absent(self) -> None:
+        """Forgets the versions that were passed to `add_absent`."""
+        self._database.execute("DELETE FROM absent")
 
     def absent(self) -> Iterator[StoredVersion]:
         """Yields the versions that were passed to `add_absent`."""
@@ -173,6 +167,10 @@ def open_inventory() -> Iterator[Inventory]:
             f"cannot store the listings in a temporary file: {error}. Set TMPDIR to a writable "
             "directory with 1 GB of free space per million versions"
         ) from error
+
+
+def _order_of(stored: StoredVersion) -> int:
+    return stored.order
 
 
 def _keeps_date(stored: StoredVersion) -> bool:

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import unquote_plus
 
 import msgspec
 
 from rucket.migration.objects.connection import fields_of
-from rucket.wire.s3_client.listing_progress import IncompleteListingError
+from rucket.wire.s3_client.paging import IncompleteListingError, decode_key
 
 if TYPE_CHECKING:
     from rucket.wire.xml.reader import Element
 
 NULL_VERSION: Final = "null"
 VERSIONS_ROOTS: Final = frozenset({"ListVersionsResult", "ListObjectVersionsResult"})
+ADDED_MARKER_PREFIX: Final = "rucket-deleted-"
+"""Starts the ID of a delete marker that the import has added, because the source has no markers."""
+
 _ENTRIES: Final = frozenset({"Version", "DeleteMarker", "Contents"})
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
@@ -35,10 +37,17 @@ class Listed(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Page(NamedTuple):
-    """The entries of a page. `marker` selects the next page, and is None on the last page."""
+    """A page of a listing.
+
+    Attributes:
+        fields: The text of the top-level elements, from which `ListingCursor` takes the marker.
+        folders: The common prefixes, if the request had a delimiter.
+    """
 
     entries: list[Listed]
-    marker: dict[str, str] | None
+    fields: dict[str, str]
+    folders: list[str]
+    has_versions: bool
 
 
 def parse_time_ms(text: str) -> int:
@@ -56,19 +65,15 @@ def parse_page(root: Element) -> Page:
     """Parses a page of ListObjectVersions, ListObjectsV2 or ListObjects.
 
     Raises:
-        IncompleteListingError: The document is not a valid listing of a whole bucket.
+        IncompleteListingError: The document is not a valid listing.
     """
     fields = fields_of(root)
     has_versions = root.name in VERSIONS_ROOTS
-    if not (has_versions or root.name == "ListBucketResult") or "CommonPrefixes" in fields:
+    if not (has_versions or root.name == "ListBucketResult"):
         raise IncompleteListingError(f"the response <{root.name}> is not a listing of all keys")
-    is_encoded = fields.get("EncodingType") == "url"
-
-    def decode(key: str) -> str:
-        # A key that is not UTF-8 cannot be requested later, so the pass names it as unreadable.
-        return unquote_plus(key, errors="backslashreplace") if is_encoded else key
-
-    entries = []
+    # A key that is not UTF-8 cannot be requested later, so the pass names it as unreadable.
+    decode = decode_key if fields.get("EncodingType") == "url" else str
+    entries, folders = [], []
     for child in root.children:
         if child.name in _ENTRIES:
             entry = fields_of(child)
@@ -78,19 +83,9 @@ def parse_page(root: Element) -> Page:
                 raise IncompleteListingError(
                     f"the entry for {entry.get('Key')!r} has a missing or invalid field: {error}"
                 ) from error
-    marker = {}
-    if key := fields.get("NextKeyMarker"):
-        marker["key-marker"] = decode(key)
-        if version_id := fields.get("NextVersionIdMarker"):
-            marker["version-id-marker"] = version_id
-    elif token := fields.get("NextContinuationToken"):
-        marker["continuation-token"] = token
-    flag = fields.get("IsTruncated", "").strip().lower()
-    if flag == "false" or not (flag or marker):
-        return Page(entries, None)
-    if entries and not marker and not has_versions:
-        marker = dict.fromkeys(("marker", "start-after"), entries[-1].key)
-    return Page(entries, marker)
+        elif child.name == "CommonPrefixes":
+            folders += [decode(each.text) for each in child.children]
+    return Page(entries, fields, folders, has_versions)
 
 
 def _parse_entry(key: str, kind: str, entry: dict[str, str]) -> Listed:

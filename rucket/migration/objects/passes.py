@@ -5,17 +5,25 @@ A pass keeps no state of its own, so the next pass resumes an interrupted pass.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeVar
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from urllib.parse import urlsplit
 
 from rucket.migration.objects.changes import Changes
-from rucket.migration.objects.connection import RejectedError
+from rucket.migration.objects.connection import RejectedError, TransientError
+from rucket.migration.objects.coverage import uncovered_buckets
+from rucket.migration.objects.downtime import Downtime
 from rucket.migration.objects.inventory import open_inventory
+from rucket.migration.objects.listing import NULL_VERSION, Listed
+from rucket.migration.objects.preparation import begin_pass
 from rucket.migration.objects.report import BucketReport
-from rucket.migration.objects.source import SourceBucket, UncopyableError
+from rucket.migration.objects.source import ChangedError, SourceBucket, UncopyableError
 from rucket.migration.objects.source_listing import SourceListing
+from rucket.migration.objects.survey import STOP_WRITERS, Survey
 from rucket.migration.objects.target import TargetBucket
-from rucket.migration.objects.workers import drain
+from rucket.migration.objects.workers import drain, run_all
 from rucket.model.errors import OperatingError
 from rucket.model.imports import ImportControl
 
@@ -24,14 +32,15 @@ if TYPE_CHECKING:
 
     from rucket.migration.objects.connection import S3Connection
     from rucket.migration.objects.inventory import Inventory, Pair
-    from rucket.migration.objects.listing import Listed
     from rucket.migration.objects.report import Observer, Options
+    from rucket.migration.objects.views import Fingerprint
     from rucket.model.imports import StoredVersion
 
 T = TypeVar("T")
 
-_ORDER_MARGIN_MS: Final = 1000
+ORDER_MARGIN_MS: Final = 1000
 _HIDDEN_OBJECTS: Final = '"Hidden objects" in the guide "Moving from MinIO"'
+_CHANGED: Final = f"the source's listing changed during the last pass. {STOP_WRITERS}"
 
 
 @dataclass(frozen=True)
@@ -43,7 +52,9 @@ class ObjectImport:
     options: Options
     observer: Observer
 
-    async def run(self, buckets: Mapping[str, str]) -> list[BucketReport]:
+    async def run(
+        self, buckets: Mapping[str, str], *, is_whole_store: bool = False
+    ) -> list[BucketReport]:
         """Runs one pass. `buckets` maps the names in the source to the names in Rucket.
 
         No bucket is finished unless all buckets are ready. After a failed last pass, the writers
@@ -55,16 +66,53 @@ class ObjectImport:
         # A writer that was left running may change one bucket while the next bucket is copied.
         for each in passes:
             await each.attempt(each.confirm)
+        if doubtful := [each for each in passes if each.is_doubtful]:
+            for each in doubtful:
+                await each.attempt(each.repeat)
+            for each in passes:
+                await each.attempt(each.confirm)
+        uncovered = await self._uncovered(buckets) if is_whole_store else []
         unfinished = [each for each in passes if not each.report.finished]
-        if all(each.report.confirmed is not None for each in unfinished):
+        if not uncovered and all(each.report.confirmed is not None for each in unfinished):
             for each in unfinished:
                 await each.attempt(each.finish)
-        return [each.report for each in passes]
+        if self.options.estimates_downtime:
+            for each in passes:
+                await each.attempt(each.estimate)
+        return [*(each.report for each in passes), *uncovered]
+
+    async def _uncovered(self, buckets: Mapping[str, str]) -> list[BucketReport]:
+        try:
+            return await uncovered_buckets(self.source, self.target, buckets, self.options)
+        except OperatingError as error:
+            text = f"cannot check for buckets that have vanished from the source: {error}"
+            return [BucketReport("*", "*", error=text, is_covered=False)]
+
+
+class _Expected(NamedTuple):
+    """What the last pass has found. `confirm` must find the same contents."""
+
+    first: Fingerprint
+    settled: Fingerprint
+    equal_count: int
+    is_disputed: bool
+    has_overlapped: bool
 
 
 class _BucketPass:
+    """A pass over one bucket.
+
+    While the writers are stopped, each listing is downtime. A last pass therefore copies from one
+    listing, and the independent listing both confirms it and reveals a running writer. Only if the
+    two disagree does `repeat` run the pass again from all the evidence.
+
+    Attributes:
+        is_doubtful: Whether the pass needs `repeat`.
+    """
+
     def __init__(self, job: ObjectImport, report: BucketReport) -> None:
         self.report = report
+        self.is_doubtful = False
         self._options = job.options
         self._observer = job.observer
         self._tasks = job.source.tasks
@@ -72,8 +120,9 @@ class _BucketPass:
         self._listing = SourceListing(self._source, job.options)
         self._target = TargetBucket(job.target, report.destination)
         self._changes = Changes(self._source, self._target, job.options, job.observer, report)
+        self._downtime = Downtime(self._target, report, job.options.concurrency)
         self._exists = False
-        self._expected: tuple[bytes, int] | None = None
+        self._expected: _Expected | None = None
         self._newest_ms = job.target.clock.wall_ms()
 
     async def attempt(self, step: Callable[[], Awaitable[None]]) -> None:
@@ -81,83 +130,104 @@ class _BucketPass:
             await step()
         except OperatingError as error:
             self.report.error = str(error)
+            self.report.confirmed = self._expected = None
 
     async def run(self) -> None:
-        options, report = self._options, self.report
-        await self._begin()
-        with open_inventory() as inventory:
-            await self._list(inventory)
-            if not options.is_dry_run:
-                await self._enable_versioning()
-            self._report_other_writers(inventory)
-            await self._copy(inventory)
-            kept_count = await self._remove(inventory)
-            await self._add_warnings()
-            accepted_count = report.failed_permanently if options.accepts_missing else 0
-            if not options.finishes or options.is_dry_run or report.failed > accepted_count:
-                return
-            self._expected = inventory.fingerprint(), kept_count
+        options, target = self._options, self._target
+        self._exists = await begin_pass(self._listing, target, options, self.report)
+        if not options.is_dry_run:
+            self._newest_ms = target.state.changed_ms - ORDER_MARGIN_MS
+        is_urgent = options.finishes and not options.is_dry_run and target.state.pass_count > 1
+        await self._synchronize(cross_checks=not is_urgent)
+
+    async def repeat(self) -> None:
+        await self._synchronize(cross_checks=True)
 
     async def confirm(self) -> None:
-        if self._expected is not None:
-            await self._compare_again(*self._expected)
+        expected, self.report.confirmed = self._expected, None
+        if expected is None:
+            return
+        with open_inventory() as inventory:
+            survey = self._survey(inventory)
+            if expected.is_disputed:
+                await survey.list_first()
+                await survey.cross_check(suspects_fault=expected.has_overlapped)
+                if survey.fingerprint() != expected.settled or any(inventory.views.unsettled()):
+                    raise OperatingError(_CHANGED)
+            else:
+                with self._downtime.timing("confirmation"):
+                    self.is_doubtful = not await survey.matches(expected.settled)
+                if self.is_doubtful:
+                    return
+        self.report.confirmed = expected.equal_count
 
     async def finish(self) -> None:
         await self._target.control(ImportControl("finish", pass_id=self._target.state.pass_id))
         self.report.finished = self._target.state.phase == "finished"
 
-    async def _begin(self) -> None:
-        source, target = self._source, self._target
-        identity = f"{source.connection.url}/{source.name}"
-        self._exists = await target.load_state()
-        if target.state.phase == "finished":
-            self.report.finished = True
-            raise OperatingError(
-                f"the import from {target.state.source} is finished, so the bucket refuses "
-                "further passes. Nothing was compared"
-            )
-        if target.state.phase == "running" and target.state.source != identity:
-            raise OperatingError(
-                f"the bucket is being imported from {target.state.source}. Use that source, or "
-                f"run `rucket import abandon {target.name}`"
-            )
-        is_open = self._exists and target.state.phase != "running"
-        if is_open and not self._options.changes_used_buckets and await target.has_versions():
-            raise OperatingError(
-                "Rucket's bucket already contains objects, and an import would block its writers. "
-                "Import into an empty bucket, or pass --change-used-buckets"
-            )
-        await self._listing.inspect()
-        needs_locks = bool(source.has_locks) and not self._options.skips_locks
-        if (
-            self._exists
-            and needs_locks
-            and not await target.has_setting("object-lock", b">Enabled<")
-        ):
-            raise OperatingError(
-                "Object Lock is enabled in the source, but not in Rucket's bucket. Enable it, or "
-                "pass --skip-locks"
-            )
-        if not self._exists:
-            self.report.warn(
-                "The bucket is new in Rucket. This command does not copy its policy, lifecycle "
-                "rules, default encryption or default retention"
-            )
-        if self._options.is_dry_run:
-            return
-        if not self._exists:
-            await self._create(has_locks=needs_locks)
-        await target.control(ImportControl("begin", identity))
-        self._newest_ms = target.state.changed_ms - _ORDER_MARGIN_MS
+    async def estimate(self) -> None:
+        async def recheck(version: Listed) -> None:
+            await self._source.read_attributes(version, None, None)
 
-    async def _create(self, *, has_locks: bool) -> None:
-        await self._target.create(has_locks=has_locks)
-        self._exists = True
-        if self._source.is_minio:
-            try:
-                await self._target.adopt_minio_behavior()
-            except RejectedError as error:
-                self.report.warn(f"The bucket may treat ACLs and keys unlike MinIO: {error}")
+        if not (self.report.error or self.report.finished):
+            await self._downtime.estimate(recheck, has_bucket=self._exists)
+
+    def _survey(self, inventory: Inventory) -> Survey:
+        options = self._options
+        return Survey(
+            self._listing, inventory.views, options, self._observer, is_strict=options.finishes
+        )
+
+    async def _synchronize(self, *, cross_checks: bool) -> None:
+        options, report = self._options, self.report
+        earlier, self._expected, self.is_doubtful = self._expected, None, False
+        with open_inventory() as inventory:
+            survey = self._survey(inventory)
+            self._observer.begin_stage(f"Listing {report.source}")
+            with self._downtime.timing("listing"):
+                await run_all(self._tasks, survey.list_first, lambda: self._list_stored(inventory))
+                first = survey.fingerprint()
+            if earlier is not None and first != earlier.first:
+                raise OperatingError(_CHANGED)
+            if cross_checks or inventory.views.disputed_count() or inventory.views.is_empty():
+                with self._downtime.timing("confirmation"):
+                    await survey.cross_check()
+            if not await self._confirm_deletions(inventory):
+                inventory.clear_absent()
+                await survey.cross_check(suspects_fault=True)
+            if not options.is_dry_run:
+                await self._enable_versioning()
+            equal_count, kept_count = await self._apply(inventory)
+            if earlier is None:
+                await self._add_warnings()
+            accepted_count = report.failed_permanently if options.accepts_missing else 0
+            if not options.finishes or options.is_dry_run or report.failed > accepted_count:
+                return
+            if report.copied or report.removed:
+                await self._compare_again(inventory, equal_count, kept_count)
+            is_disputed = earlier is not None or bool(report.disputed_keys)
+            settled = survey.fingerprint() if is_disputed else first
+            self._expected = _Expected(
+                first, settled, equal_count, is_disputed, survey.has_overlapped
+            )
+
+    async def _apply(self, inventory: Inventory) -> tuple[int, int]:
+        """Returns how many versions should now be equal, and how many only Rucket should have."""
+        report = self.report
+        copied_before, removed_before = report.copied, report.removed
+        report.versions = report.delete_markers = report.size_bytes = report.rechecked = 0
+        report.failed = report.failed_permanently = 0
+        report.problems.clear()
+        report.disputed_keys = inventory.views.disputed_count()
+        self._report_unsettled(inventory)
+        self._report_other_writers(inventory)
+        equal_count = await self._copy(inventory)
+        report.unchanged = max(0, equal_count - copied_before)
+        surplus_count = await self._remove(inventory)
+        return (
+            equal_count + report.copied - copied_before,
+            surplus_count - report.removed + removed_before,
+        )
 
     async def _enable_versioning(self) -> None:
         source, target = self._source, self._target
@@ -166,16 +236,27 @@ class _BucketPass:
             is_suspended = source.versioning == "Suspended"
             await target.set_versioning("Suspended" if is_suspended else "Enabled")
 
-    async def _list(self, inventory: Inventory) -> None:
-        def record(page: list[Listed]) -> int:
-            self._observer.advance(len(page))
-            return inventory.add_listed(page)
+    async def _list_stored(self, inventory: Inventory) -> None:
+        """Records Rucket's versions within the prefix. The pass cannot change any others."""
+        options = self._options
 
-        self._observer.begin_stage(f"Listing {self.report.source}")
-        listings: list[Callable[[], Awaitable[None]]] = [lambda: self._listing.list_into(record)]
+        def record(page: list[StoredVersion]) -> None:
+            if options.prefix or options.is_current_only:
+                for version in page:
+                    _check_scope(version, options)
+                page = [each for each in page if each.key.startswith(options.prefix)]
+            inventory.add_stored(page)
+
         if self._exists:
-            listings.append(lambda: self._target.list_into(inventory.add_stored))
-        await drain(self._tasks, iter(listings), lambda listing: listing(), len(listings))
+            await self._target.list_into(record)
+
+    def _report_unsettled(self, inventory: Inventory) -> None:
+        for key, reason in inventory.views.unsettled():
+            if self._options.finishes:
+                text = f"the source's listings disagree about this key, and {reason}"
+                self._changes.fail(Listed(key, "unknown", 0), text, is_permanent=False)
+            else:
+                self.report.deferred += 1
 
     def _report_other_writers(self, inventory: Inventory) -> None:
         for version, is_conflict in inventory.not_imported():
@@ -188,21 +269,29 @@ class _BucketPass:
             else:
                 self.report.warn("Rucket has objects from other writers, which were kept", 1)
 
-    async def _copy(self, inventory: Inventory) -> None:
+    async def _copy(self, inventory: Inventory) -> int:
+        """Returns the number of versions that were already equal."""
         report, options = self.report, self._options
-        copy_count = copy_bytes = recheck_count = 0
-        for pair in inventory.pairs(self._newest_ms):
-            report.versions += not pair.listed.is_delete_marker
-            report.delete_markers += pair.listed.is_delete_marker
-            report.size_bytes += pair.listed.size_bytes
-            if pair.is_equal:
-                report.unchanged += 1
-                if pair.stored is not None and pair.stored.modified_ms != pair.listed.modified_ms:
-                    report.warn("Locked copies keep a date that the source has changed since", 1)
-                recheck_count += not pair.listed.is_delete_marker
-            elif pair.needs_copy:
-                copy_count += 1
-                copy_bytes += pair.listed.size_bytes
+        equal_count = copy_count = copy_bytes = recheck_count = 0
+        with self._downtime.timing("listing"):
+            for pair in inventory.pairs(self._newest_ms):
+                listed = pair.listed
+                if listed.is_delete_marker:
+                    report.delete_markers += 1
+                else:
+                    report.versions += 1
+                    report.size_bytes += listed.size_bytes
+                    self._downtime.offer(listed)
+                if pair.is_equal:
+                    equal_count += 1
+                    if pair.stored is not None and pair.stored.modified_ms != listed.modified_ms:
+                        report.warn(
+                            "Locked copies keep a date that the source has changed since", 1
+                        )
+                    recheck_count += not listed.is_delete_marker
+                elif pair.needs_copy:
+                    copy_count += 1
+                    copy_bytes += listed.size_bytes
         if copy_count:
             verb, size_bytes = ("Checking", 0) if options.is_dry_run else ("Copying", copy_bytes)
             self._observer.begin_stage(f"{verb} {report.source}", copy_count, size_bytes)
@@ -211,10 +300,29 @@ class _BucketPass:
         if recheck_count and options.rechecks and not (options.skips_tags and options.skips_locks):
             self._observer.begin_stage(f"Tags and locks of {report.source}", recheck_count)
             pairs = filter(_is_copied_object, inventory.pairs(self._newest_ms))
-            await self._for_each(pairs, self._changes.recheck)
+            with self._downtime.timing("recheck"):
+                await self._for_each(pairs, self._changes.recheck)
+        return equal_count
+
+    async def _confirm_deletions(self, inventory: Inventory) -> bool:
+        """Returns whether direct requests prove the absence of every unlisted version."""
+        count, is_proven = sum(1 for _ in inventory.unlisted()), True
+
+        async def check(version: StoredVersion) -> None:
+            nonlocal is_proven
+            with suppress(ChangedError, RejectedError, TransientError):
+                if await self._listing.is_absent(version):
+                    inventory.add_absent(version)
+                    return
+            is_proven = False
+
+        if count and (self._options.allows_empty_source or not inventory.views.is_empty()):
+            self._observer.begin_stage(f"Deletions in {self.report.source}", count)
+            await self._for_each(takewhile(lambda _: is_proven, inventory.unlisted()), check)
+        return is_proven
 
     async def _remove(self, inventory: Inventory) -> int:
-        """Removes the versions that the source has deleted. Returns how many of them remain."""
+        """Removes the versions that the source has deleted. Returns how many are unlisted."""
         report, changes = self.report, self._changes
         count = sum(1 for _ in inventory.unlisted())
         if not count:
@@ -229,10 +337,10 @@ class _BucketPass:
         async def check(version: StoredVersion) -> None:
             with changes.isolating(version):
                 if not await self._listing.is_absent(version):
-                    if self._source.is_minio and (other := inventory.listed_ancestor(version.key)):
+                    if other := inventory.listed_ancestor(version.key):
                         raise UncopyableError(
-                            f"MinIO no longer lists this key, because the key {other!r} hides it. "
-                            f"The copy was kept, but may be outdated. See {_HIDDEN_OBJECTS}"
+                            f"the source no longer lists this key, because the key {other!r} hides "
+                            f"it. The copy was kept, but may be outdated. See {_HIDDEN_OBJECTS}"
                         )
                     raise OperatingError(
                         f"the source's listing is incomplete: it omits version "
@@ -241,10 +349,12 @@ class _BucketPass:
                     )
                 inventory.add_absent(version)
 
-        self._observer.begin_stage(f"Deletions in {report.source}", 2 * count)
-        await self._for_each(inventory.unlisted(), check)
+        if not any(inventory.absent()):
+            self._observer.begin_stage(f"Deletions in {report.source}", count)
+            await self._for_each(inventory.unlisted(), check)
+        self._observer.begin_stage(f"Removing from {report.destination}", count)
         await self._for_each(inventory.absent(), changes.remove)
-        return count - report.removed
+        return count
 
     async def _for_each(self, items: Iterator[T], work: Callable[[T], Awaitable[None]]) -> None:
         async def counted(item: T) -> None:
@@ -261,18 +371,20 @@ class _BucketPass:
             self._changes.encrypted_count,
         )
         for applies, text in (
-            (not source.lists_versions, "The source lists only the current objects"),
+            (
+                not (source.lists_versions or options.is_current_only),
+                "The source lists only the current objects",
+            ),
+            (options.is_current_only, "Noncurrent versions and version IDs were not copied"),
+            (bool(options.prefix), f"The pass covers only keys that start with {options.prefix!r}"),
             (not source.supports_tags, "The source does not support tags"),
             (options.skips_tags, "Tags were neither copied nor compared"),
             (options.skips_locks, "Retention and legal holds were neither copied nor compared"),
         ):
             if applies:
                 self.report.warn(text)
-        if source.is_minio:
-            self.report.warn(
-                "If the keys a and a/b both exist, MinIO does not list a/b, which is then not "
-                f"copied. See {_HIDDEN_OBJECTS}"
-            )
+        if warning := hidden_objects_warning(source):
+            self.report.warn(warning)
         opposite = {"Enabled": "Suspended", "Suspended": "Enabled"}.get(source.versioning or "")
         if opposite and await self._target.has_setting("versioning", f">{opposite}<".encode()):
             self.report.warn(
@@ -286,25 +398,52 @@ class _BucketPass:
                 encrypted_count,
             )
 
-    async def _compare_again(self, fingerprint: bytes, kept_count: int) -> None:
-        """Lists both stores again. Only the versions that the pass has named may differ."""
-        report = self.report
-        with open_inventory() as inventory:
-            await self._list(inventory)
-            if inventory.fingerprint() != fingerprint:
-                raise OperatingError(
-                    "the source's listing changed during the last pass. Stop all writers and the "
-                    "source's lifecycle rules, and run the command again"
-                )
-            equal_count = sum(pair.is_equal for pair in inventory.pairs(self._newest_ms))
+    async def _compare_again(self, inventory: Inventory, equal_count: int, kept_count: int) -> None:
+        """Lists Rucket's bucket again. Only the versions that the pass has named may differ."""
+        self._observer.begin_stage(f"Listing {self.report.destination} in Rucket")
+        inventory.clear_stored()
+        with self._downtime.timing("listing"):
+            await self._list_stored(inventory)
+            found_count = sum(pair.is_equal for pair in inventory.pairs(self._newest_ms))
             extra_count = sum(1 for _ in inventory.unlisted())
-        if (equal_count, extra_count) != (report.unchanged + report.copied, kept_count):
+        if (found_count, extra_count) != (equal_count, kept_count):
             raise OperatingError(
-                f"the final comparison found {equal_count:,} equal and {extra_count:,} surplus "
-                f"versions in Rucket, instead of {report.unchanged + report.copied:,} and "
-                f"{kept_count:,}. Run the command again"
+                f"the final comparison found {found_count:,} equal and {extra_count:,} surplus "
+                f"versions in Rucket, instead of {equal_count:,} and {kept_count:,}. Run the "
+                "command again"
             )
-        report.confirmed = equal_count
+
+
+def hidden_objects_warning(source: SourceBucket) -> str:
+    """Returns the warning about unlisted objects, unless the source is known to have none."""
+    if not source.is_minio and (urlsplit(source.connection.url).hostname or "").endswith(
+        ".amazonaws.com"
+    ):
+        return ""
+    store = "MinIO does" if source.is_minio else "a store that is based on MinIO does"
+    return (
+        f"If the keys a and a/b both exist, {store} not list a/b, which is then not copied. See "
+        f"{_HIDDEN_OBJECTS}"
+    )
+
+
+def _check_scope(version: StoredVersion, options: Options) -> None:
+    """Refuses a narrower pass that would delete earlier copies, or finish without checking them."""
+    if not version.is_imported:
+        return
+    if not version.key.startswith(options.prefix):
+        if options.finishes:
+            raise OperatingError(
+                f"an earlier pass has copied {version.key!r}, which --prefix would not compare. "
+                "Run the last pass with a prefix that covers all copies, or without --prefix"
+            )
+    elif options.is_current_only and (
+        version.version_id != NULL_VERSION or version.is_delete_marker
+    ):
+        raise OperatingError(
+            f"an earlier pass has copied the history of {version.key!r}, which --current-only "
+            "would delete. Omit the option, or import into another bucket"
+        )
 
 
 def _is_copied_object(pair: Pair) -> bool:

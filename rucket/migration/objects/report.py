@@ -21,6 +21,10 @@ class Options:
         rechecks: Whether to compare the tags and locks of the versions from earlier passes.
         accepts_missing: Whether permanent problems still allow the import to finish.
         has_opaque_etags: Whether an ETag that looks like an MD5 digest may be something else.
+        prefix: Limits the pass to the keys that start with it.
+        is_current_only: Whether to copy only the current objects, as null versions.
+        strips_slashes: Whether new buckets strip leading slashes, or None to follow the source.
+        estimates_downtime: Whether to send a few more requests to time the last pass.
         throttle: Returns the seconds to pause after reading a number of bytes.
     """
 
@@ -33,6 +37,11 @@ class Options:
     skips_tags: bool = False
     skips_locks: bool = False
     has_opaque_etags: bool = False
+    prefix: str = ""
+    is_current_only: bool = False
+    keeps_acls: bool = False
+    strips_slashes: bool | None = None
+    estimates_downtime: bool = False
     concurrency: int = CONCURRENCY
     page_size: int = PAGE_SIZE
     throttle: Callable[[int], float] | None = None
@@ -59,6 +68,9 @@ class BucketReport:
         rechecked: The unchanged versions whose tags and locks were compared.
         deferred: The versions that changed in the source during the pass.
         confirmed: The equal entries in the final comparison, or None if it has not succeeded.
+        disputed_keys: The keys on which the source's listings disagreed.
+        downtime_s: The estimated duration of a last pass, if this pass has measured it.
+        is_covered: False for a bucket that the pass has only named.
         problems: The first `PROBLEMS_KEPT` problems. The observer receives all problems.
         warnings: The number of versions to which each warning applies, or 0 for the bucket.
         error: The reason why the pass stopped early.
@@ -85,6 +97,10 @@ class BucketReport:
     problems: list[Problem] = field(default_factory=list)
     warnings: dict[str, int] = field(default_factory=dict)
     error: str = ""
+    disputed_keys: int = 0
+    downtime_s: float | None = None
+    downtime_without_recheck_s: float | None = None
+    is_covered: bool = True
 
     def warn(self, text: str, version_count: int = 0) -> None:
         """Records a difference that does not make the pass fail."""

@@ -52,6 +52,7 @@ class SourceBucket:
     Attributes:
         versioning: ``Enabled``, ``Suspended``, an empty string, or None if it is unknown.
         has_locks: Whether Object Lock is enabled, or None if it is unknown.
+        is_minio: Whether the store has responded to a probe as only MinIO does.
     """
 
     def __init__(self, connection: S3Connection, name: str, options: Options) -> None:
@@ -62,12 +63,8 @@ class SourceBucket:
         self.has_version_ids = False
         self.lists_versions = True
         self.supports_tags = True
+        self.is_minio = False
         self._options = options
-
-    @property
-    def is_minio(self) -> bool:
-        """Whether the store identifies itself as MinIO."""
-        return (self.connection.product or "").startswith("MinIO")
 
     def locate(self, version: Listed | StoredVersion, **query: str) -> tuple[str, dict[str, str]]:
         """Returns the path and query that address a version."""

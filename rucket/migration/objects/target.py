@@ -25,14 +25,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
     from rucket.migration.objects.connection import S3Connection
-    from rucket.model.imports import Change, PutVersion, StoredVersion
+    from rucket.model.imports import BucketModes, Change, PutVersion, StoredVersion
     from rucket.ports.http_peer import PeerResponse
 
 T = TypeVar("T")
 
 _STATE: Final = {"x-rucket-import": ""}
 _VERSIONS: Final = {"x-rucket-import-versions": ""}
-_MINIO_COMPATIBILITY: Final = b'{"strip_leading_slashes": true, "expire_uploads": true}'
 
 
 class _Upload(msgspec.Struct):
@@ -73,13 +72,20 @@ class TargetBucket:
             if error.code != "BucketAlreadyOwnedByYou":  # The first response may have been lost.
                 raise
 
-    async def adopt_minio_behavior(self) -> None:
-        """Makes the bucket treat ACLs, leading slashes and abandoned uploads as MinIO does."""
+    async def set_modes(self, modes: BucketModes) -> None:
+        """Sets how the bucket treats ACLs, leading slashes and idle uploads, by admin API."""
         path, headers = f"_admin/v1/buckets/{self.name}", {"content-type": "application/json"}
-        await self.connection.call("POST", f"{path}/ignore-acls", {})
-        await self.connection.call(
-            "PATCH", f"{path}/compatibility", {}, headers, _MINIO_COMPATIBILITY
-        )
+        if not modes.is_new and await self.has_setting("ownershipControls", b"<Rule>"):
+            return
+        wanted = {
+            "strip_leading_slashes": modes.strips_slashes,
+            "expire_uploads": modes.expires_uploads,
+        }
+        if change := {name: True for name, is_on in wanted.items() if is_on}:
+            body = msgspec.json.encode(change)
+            await self.connection.call("PATCH", f"{path}/compatibility", {}, headers, body)
+        if modes.ignores_acls:
+            await self.connection.call("POST", f"{path}/ignore-acls", {})
 
     async def has_setting(self, name: str, text: bytes) -> bool:
         """Returns whether a subresource such as ``versioning`` exists and contains a string."""
@@ -98,8 +104,11 @@ class TargetBucket:
 
     async def has_versions(self) -> bool:
         """Returns whether the bucket contains any version or delete marker."""
-        response = await self.connection.call("GET", self.name, _VERSIONS)
-        return bool(self._decode(response, StoredVersions).versions)
+        return bool((await self.first_page()).versions)
+
+    async def first_page(self) -> StoredVersions:
+        """Returns the start of the bucket's listing."""
+        return self._decode(await self.connection.call("GET", self.name, _VERSIONS), StoredVersions)
 
     async def list_into(self, record: Callable[[list[StoredVersion]], None]) -> None:
         """Passes each page of the bucket's versions to `record`."""

@@ -38,6 +38,11 @@ async def drain(
         raise errors[0]
 
 
+async def run_all(tasks: Tasks, *steps: Callable[[], Awaitable[None]]) -> None:
+    """Runs steps concurrently, and raises the first error after all steps have ended."""
+    await drain(tasks, iter(steps), lambda step: step(), len(steps))
+
+
 class Slots:
     """A fair semaphore. Its users must be cancelled together or not at all."""
 

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.compatibility import BucketCompatibility, compatibility_of
+from rucket.model.configurations import ACL, OWNERSHIP
 from rucket.model.errors import InvalidArgument, InvalidBucketState, OperatingError
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.imports import import_of, is_importing
+from rucket.service.admin.bucket_administration import ignore_acls, set_compatibility
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.placement import home_of, is_home_region
+from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.uploads import abort_uploads_before
 from rucket.service.s3.buckets import existing_bucket
 from rucket.state.cluster_version import cluster_version
@@ -17,7 +21,7 @@ from rucket.state.commands import ChangeImport
 from rucket.state.import_access import STALE_PASS
 
 if TYPE_CHECKING:
-    from rucket.model.imports import ImportControl, ImportState
+    from rucket.model.imports import BucketModes, ImportControl, ImportState
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
 
@@ -42,6 +46,8 @@ async def control_import(
         raise InvalidArgument("An import needs the name of its source.", ArgumentName="source")
     if is_begin and not is_importing(bucket):
         await _check_regions(context)
+        if control.modes is not None and import_of(bucket).phase == "none":
+            await _set_modes(context, bucket, control.modes)
     commit_id = new_commit_id(context)
     pass_id = commit_id.hex() if is_begin else control.pass_id
     command = ChangeImport(
@@ -53,6 +59,24 @@ async def control_import(
     if is_begin and state.pass_id != pass_id:
         raise InvalidBucketState(STALE_PASS.message)
     return state
+
+
+async def _set_modes(context: ServiceContext, bucket: BucketInfo, modes: BucketModes) -> None:
+    """Changes only an empty bucket, so the permission to import cannot affect existing objects."""
+    is_configured = OWNERSHIP in bucket.configurations or ACL in bucket.configurations
+    if (is_configured and not modes.is_new) or (
+        await stored_versions(context, bucket, "")
+    ).versions:
+        return
+    old = compatibility_of(bucket)
+    new = BucketCompatibility(
+        old.strip_leading_slashes or modes.strips_slashes,
+        old.expire_uploads or modes.expires_uploads,
+    )
+    if new != old:
+        await set_compatibility(context, bucket, new)
+    if modes.ignores_acls:  # This is last, because it makes a repeated request skip the bucket.
+        await ignore_acls(context, bucket.name)
 
 
 def check_supports_imports(context: ServiceContext) -> None:

@@ -12,11 +12,7 @@ from rucket.ports.backup_target import BLOBS, ListedFile
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
 from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Location
 from rucket.wire.s3_client.backup_lock import PERIOD_S, S3BackupLock
-from rucket.wire.s3_client.listing_progress import (
-    IncompleteListingError,
-    ListingProgress,
-    is_truncated,
-)
+from rucket.wire.s3_client.paging import IncompleteListingError, ListingCursor
 from rucket.wire.s3_client.peer import RESPONSE_SIZE_BYTES_MAX
 from rucket.wire.xml.reader import parse_document
 
@@ -139,12 +135,11 @@ class S3BackupTarget:
 
     def _list(self, folder: str) -> Iterator[ListedFile]:
         prefix = f"{self._prefix}{folder}/"
-        progress = ListingProgress()
-        marker: dict[str, str] = {}
+        cursor = ListingCursor(has_versions=False)
         greatest_key = ""
         try:
-            while True:
-                query = {"list-type": "2", "prefix": prefix, **marker}
+            while cursor.marker is not None:
+                query = {"list-type": "2", "prefix": prefix, **cursor.marker}
                 body = self._bucket.request("GET", "", query).body
                 page = parse_document(body, "ListBucketResult", RESPONSE_SIZE_BYTES_MAX)
                 entries = [_entry(each) for each in page.children_named("Contents")]
@@ -152,14 +147,10 @@ class S3BackupTarget:
                     # Some tools create an empty object for each folder.
                     if key.startswith(prefix) and not key.endswith("/"):
                         yield ListedFile(key.removeprefix(self._prefix), size_bytes)
-                if not is_truncated(page, "NextContinuationToken"):
-                    return
-                if token := page.optional_text("NextContinuationToken"):
-                    marker = {"continuation-token": token}
-                else:
-                    marker = {"start-after": entries[-1][0]} if entries else {}
                 last = max((key for key, _ in entries), default="")
-                progress.advance(marker, has_new_entries=last > greatest_key)
+                fields = {each.name: each.text for each in page.children}
+                names = [(key, "") for key, _ in entries]
+                cursor.advance(fields, names, has_new_entries=last > greatest_key)
                 greatest_key = max(greatest_key, last)
         except S3Error as error:
             raise self._bucket.error(

@@ -16,7 +16,7 @@ import hashlib
 from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import unquote_plus, urlencode
+from urllib.parse import urlencode
 
 from rucket.model.configurations import Tag, Tagging, TagSet
 from rucket.model.dates import parse_iso8601
@@ -49,11 +49,7 @@ from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.s3.objects.object_request import ORIGINAL_VERSION_HEADER, REPLICATION_STATUS
 from rucket.wire.s3.protocol.header_text import encode_text
 from rucket.wire.s3.protocol.user_metadata import PREFIX
-from rucket.wire.s3_client.listing_progress import (
-    IncompleteListingError,
-    ListingProgress,
-    is_truncated,
-)
+from rucket.wire.s3_client.paging import IncompleteListingError, ListingCursor, decode_key
 from rucket.wire.s3_client.peer import RESPONSE_SIZE_BYTES_MAX
 from rucket.wire.xml.configurations import write_configuration
 from rucket.wire.xml.reader import parse_document
@@ -218,9 +214,8 @@ class RemoteTarget:
         """See `ReplicaTarget.list_versions`."""
         found: dict[TargetVersion, None] = {}  # ordered, and without entries that pages repeat
         query = {"versions": "", "prefix": key, "encoding-type": "url"}
-        marker: dict[str, str] = {}
-        progress = ListingProgress()
-        while True:
+        cursor = ListingCursor(has_versions=True)
+        while (marker := cursor.marker) is not None:
             response = await self.peer.request("GET", destination.bucket, query=query | marker)
             try:
                 page = parse_document(response.body, "ListVersionsResult", RESPONSE_SIZE_BYTES_MAX)
@@ -228,7 +223,7 @@ class RemoteTarget:
                     each for each in page.children if each.name in {"Version", "DeleteMarker"}
                 ]
                 key_versions = [
-                    each for each in versions if unquote_plus(each.required_text("Key")) == key
+                    each for each in versions if decode_key(each.required_text("Key")) == key
                 ]
                 count_before = len(found)
                 found |= dict.fromkeys(
@@ -240,17 +235,11 @@ class RemoteTarget:
                     for each in key_versions
                 )
                 # The key sorts before all longer keys that it is a prefix of.
-                if not is_truncated(page, "NextKeyMarker") or len(key_versions) < len(versions):
-                    return list(found)
-                marker = {}
-                if next_key := page.optional_text("NextKeyMarker"):
-                    marker["key-marker"] = unquote_plus(next_key)
-                    if next_version := page.optional_text("NextVersionIdMarker"):
-                        marker["version-id-marker"] = next_version
-                    elif marker["key-marker"] == key and key_versions:
-                        # A key marker alone would skip the key's remaining versions.
-                        marker["version-id-marker"] = key_versions[-1].required_text("VersionId")
-                progress.advance(marker, has_new_entries=len(found) > count_before)
+                if len(key_versions) < len(versions):
+                    break
+                fields = {"EncodingType": "url"} | {each.name: each.text for each in page.children}
+                names = [(key, each.required_text("VersionId")) for each in key_versions]
+                cursor.advance(fields, names, has_new_entries=len(found) > count_before)
             except S3Error as error:
                 raise ReplicaRefusedError(
                     "the target sent an invalid ListObjectVersions response"
@@ -259,6 +248,7 @@ class RemoteTarget:
                 raise ReplicaRefusedError(
                     f"the listing of versions in bucket {destination.bucket} is incomplete: {error}"
                 ) from error
+        return list(found)
 
     def _check_owner(self, source: SourceVersion) -> None:
         settings, owner_id = self.context.settings, source.bucket.owner_id

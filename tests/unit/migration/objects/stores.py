@@ -13,6 +13,7 @@ from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.support.buffered_streams import BufferedStreams
 from tests.unit.fakes import NOW_MS, ROOT
+from tests.unit.migration.objects.paging import PagingFaults, page_of
 from tests.unit.wire.app_setting import Setting
 
 
@@ -45,6 +46,7 @@ class Source:
     Attributes:
         arrange: Converts all versions, newest first, to the listing.
         alter: Receives the key, the query and the response, and may return another response.
+        faults: The paging faults of each kind of listing (see `paging.py`).
     """
 
     def __init__(self):
@@ -55,6 +57,10 @@ class Source:
         self.separates_markers = False
         self.arrange = lambda versions: sorted(versions, key=lambda each: each.key)
         self.alter = lambda *_: None
+        self.faults = PagingFaults()
+        self.buckets = ["data"]
+        self.deleted_buckets = []
+        self.is_minio = self.is_google = False
         self._count = 0
 
     def put(self, key, body=b"data", **fields):
@@ -82,43 +88,62 @@ class Source:
         key = unquote(path[1:].partition("/")[2])
         query = dict(parse_qsl(text, keep_blank_values=True))
         self.requests.append((key, query))
-        response = self._object(key, query, headers) if key else self._bucket(query)
+        if path == "/":
+            names = [xml("Bucket", Name=each) for each in self.buckets]
+            response = 200, {}, xml("ListAllMyBucketsResult", xml("Buckets", *names)).encode()
+        elif path[1:] in self.deleted_buckets:
+            response = error(404, "NoSuchBucket")
+        else:
+            response = self._object(key, query, headers) if key else self._bucket(query, headers)
         return self.alter(key, query, response) or response
 
-    def _bucket(self, query):
+    def _latest(self):
+        return {v.key: v for v in reversed(self.versions)}
+
+    def _bucket(self, query, headers):
         if "object-lock" in query or not (self.is_versioned or "list-type" in query):
             return error(501, "NotImplemented")
         if "versioning" in query:
             return 200, {}, xml("VersioningConfiguration", Status="Enabled").encode()
-        after = query.get("key-marker") or query.get("start-after", "")
-        start = int(query.get("version-id-marker") or query.get("continuation-token", 0))
-        listed = [v for v in self.arrange(self.versions) if start or v.key > after]
-        end, latest = start + self.page_size, {v.key: v for v in reversed(self.versions)}
-        page = listed[start:end]
+        if self.is_minio and "//" in query.get("prefix", ""):
+            return error(400, "XMinioInvalidObjectName")
+        has_versions = "versions" in query and (
+            not self.is_google or "x-amz-interop-list-objects-format" in headers
+        )
+        latest = self._latest()
+        listed = [
+            v
+            for v in self.arrange(self.versions)
+            if v.key.startswith(query.get("prefix", ""))
+            and (has_versions or latest[v.key] is v)
+            and (v.body is not None or (has_versions and not self.is_google))
+        ]
+        size = min(self.page_size, int(query.get("max-keys", 1000)))
+        page, fields = page_of(listed, query, size, self.faults)
         if self.separates_markers:
             page.sort(key=lambda each: each.body is None)
-        kind = "Version" if self.is_versioned else "Contents"
         entries = [
             xml(
-                "DeleteMarker" if v.body is None else kind,
+                "DeleteMarker" if v.body is None else "Version" if has_versions else "Contents",
                 Key=quote_plus(v.key),
-                VersionId=v.id,
-                IsLatest=latest[v.key] is v,
                 LastModified=format_exact_iso8601(v.modified_ms),
                 Size=len(v.body or b""),
                 ETag=f'"{v.etag}"',
+                **({"VersionId": v.id, "IsLatest": latest[v.key] is v} if has_versions else {}),
             )
             for v in page
         ]
-        root, marker = "ListBucketResult", {"NextContinuationToken": end}
-        if self.is_versioned:
-            root, marker = "ListVersionsResult", {"NextKeyMarker": "k", "NextVersionIdMarker": end}
-        document = xml(root, *entries, EncodingType="url", IsTruncated=end < len(listed), **marker)
-        return 200, {}, document.encode()
+        root = "ListVersionsResult" if has_versions else "ListBucketResult"
+        return 200, {}, xml(root, *entries, EncodingType="url", **fields).encode()
 
     def _object(self, key, query, headers):
         name = key, query.get("versionId", "null")
         version = next((v for v in self.versions if (v.key, v.id) == name), None)
+        if "versionId" not in query:
+            version = self._latest().get(key)
+            if version is not None and version.body is None:
+                marker = {} if self.is_google else {"x-amz-delete-marker": "true"}
+                return 404, marker, error(404, "NoSuchKey")[2]
         if version is None:
             return error(404, "NoSuchVersion")
         if version.body is None:
@@ -165,14 +190,17 @@ class Stores:
         self.after_request(target)
         return response.status, response.headers, response.body
 
-    async def run_all(self, buckets, **options):
+    def job(self, **options):
         key = SigningCredentials(ROOT.access_key_id, ROOT.secret_access_key)
         connections = [
             S3Connection(BufferedStreams(handle), key, _Tasks(self.clock), self.clock, url, 1)
             for handle, url in ((self.source.handle, "http://old"), (self._handle, "http://new"))
         ]
         self.source.requests.clear()
-        return await ObjectImport(*connections, Options(**options), Observer()).run(buckets)
+        return ObjectImport(*connections, Options(**options), Observer())
+
+    async def run_all(self, buckets, **options):
+        return await self.job(**options).run(buckets)
 
     async def run(self, **options):
         return (await self.run_all({"data": "data"}, **options))[0]

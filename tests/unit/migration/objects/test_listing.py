@@ -7,8 +7,9 @@ import pytest
 
 from rucket.migration.objects.inventory import open_inventory
 from rucket.migration.objects.listing import Listed, parse_page
+from rucket.migration.objects.views import View
 from rucket.model.errors import S3Error
-from rucket.wire.s3_client.listing_progress import IncompleteListingError
+from rucket.wire.s3_client.paging import IncompleteListingError
 from rucket.wire.xml.reader import parse_document
 from tests.unit.migration.objects.stores import xml
 
@@ -25,7 +26,6 @@ def test_keys_are_decoded_only_if_the_store_has_encoded_them(encoding, key):
     page = _parse(xml(_ROOT, _ENTRY, EncodingType=encoding, IsTruncated="true"))
 
     assert page.entries == [Listed(key, "null", 1_577_836_800_123, size_bytes=12)]
-    assert page.marker["marker"] == key
 
 
 def test_a_damaged_page_is_rejected_or_has_valid_entries():
@@ -44,7 +44,10 @@ def test_a_damaged_page_is_rejected_or_has_valid_entries():
 def test_a_key_with_many_versions_of_one_date_keeps_their_order():
     listed = [Listed("key", str(number), 5000, number == 0) for number in range(2500)]
     with open_inventory() as inventory:
-        assert [inventory.add_listed(listed[:1500]), inventory.add_listed(listed)] == [1500, 1000]
+        assert [inventory.views.add(View.FIRST, each) for each in (listed[:1500], listed)] == [
+            1500,
+            1000,
+        ]
         pairs = list(inventory.pairs(10_000))
 
     assert [each.listed for each in pairs] == listed[::-1]

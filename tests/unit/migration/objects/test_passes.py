@@ -12,8 +12,8 @@ from tests.unit.migration.objects.stores import error
 _KEYS = ["a b", "a+b", "a%2Fb", "/a", "a//b", "../é", "a/", "\x01<&", "\U0001f600", "\uff5e"]
 
 
-def _is_page(query):
-    return query.get("max-keys") == "1000"
+def _is_last_listing(query):
+    return query.get("max-keys") == "625"
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -82,7 +82,9 @@ async def test_a_later_pass_reads_only_the_version_that_was_omitted(stores):
         lambda body: body[:-30],
         lambda body: body.replace(b"<IsTruncated>True", b"<IsTruncated>false"),
         lambda body: body.replace(b"NextKeyMarker", b"Other"),
-        lambda body: body.replace(b"Marker>2<", b"Marker>1<"),
+        lambda body: body.replace(b"IdMarker>v2<", b"IdMarker>v1<").replace(
+            b"Marker>b<", b"Marker>a<"
+        ),
         lambda body: body.replace(b"DeleteMarker", b"Other"),
     ],
 )
@@ -94,7 +96,9 @@ async def test_a_bad_listing_removes_nothing(stores, damage):
     await stores.run()
     before = source.history()
     del source.versions[0]
-    source.alter = lambda _, query, sent: _is_page(query) and (200, {}, damage(sent[2]))
+    source.alter = lambda _, query, sent: (
+        "max-keys" in query and query["max-keys"] != "1" and (200, {}, damage(sent[2]))
+    )
 
     assert "listing" in (await stores.run()).error
     assert not (await stores.run(finishes=True, accepts_missing=True)).finished
@@ -151,24 +155,27 @@ async def test_a_finished_import_refuses_further_passes(stores):
 
 async def test_a_write_during_the_last_pass_keeps_every_bucket_unfinished(stores):
     stores.source.put("a")
-    listing_numbers = itertools.count(1)
+    first_pages = itertools.count(1)
 
     def write_before_the_last_listing(_, query, __):
-        if "key-marker" in query and next(listing_numbers) == 3:  # Each listing ends with this.
+        # Each bucket is listed in this way before its copy, and again for the confirmation.
+        if query.get("max-keys") == "625" and "versions" in query and next(first_pages) == 3:
             stores.source.put("a")
 
     stores.source.alter = write_before_the_last_listing
     one, two = await stores.run_all({"one": "one", "two": "two"}, finishes=True)
 
     assert "Stop all writers" in two.error
-    assert (one.confirmed, one.finished, two.finished) == (1, False, False)
+    assert (one.finished, two.finished) == (False, False)
 
 
 async def test_an_object_that_changes_during_a_pass_is_left_to_the_next_pass(stores):
     source = stores.source
     source.is_versioned = False
     source.put("a", b"old")
-    source.alter = lambda _, query, sent: _is_page(query) and source.put("a", b"new") and sent
+    source.alter = lambda _, query, sent: (
+        _is_last_listing(query) and source.put("a", b"new") and sent
+    )
     report = await stores.run()
 
     assert (report.deferred, report.copied, report.failed) == (1, 0, 0)
@@ -249,9 +256,11 @@ async def test_no_such_key_does_not_prove_that_a_delete_marker_is_gone(stores, i
         return None
 
     source.alter = alter
-    assert "still exists" in (await stores.run()).error
+    report = await stores.run()
+    assert (report.removed, "still exists" in report.error) == (0, is_always_omitted)
     source.versions.remove(marker)
-    assert (await stores.run()).removed == 1
+    await stores.run()
+    assert await stores.history() == source.history()
 
 
 async def test_a_write_to_an_earlier_bucket_keeps_the_import_unfinished(stores):

@@ -1,0 +1,116 @@
+"""Checks that a bucket in Rucket can receive a pass, creates the bucket, and begins the pass."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.migration.objects.connection import RejectedError
+from rucket.migration.objects.coverage import vanished_advice
+from rucket.model.errors import OperatingError
+from rucket.model.imports import BucketModes, ImportControl
+
+if TYPE_CHECKING:
+    from rucket.migration.objects.report import BucketReport, Options
+    from rucket.migration.objects.source import SourceBucket
+    from rucket.migration.objects.source_listing import SourceListing
+    from rucket.migration.objects.target import TargetBucket
+
+_MALFORMED: Final = "The import request is malformed"
+
+
+async def begin_pass(
+    listing: SourceListing, target: TargetBucket, options: Options, report: BucketReport
+) -> bool:
+    """Begins a pass unless it is a dry run. Returns whether Rucket now has the bucket."""
+    source = listing.source
+    identity = f"{source.connection.url}/{source.name}"
+    exists = await target.load_state()
+    report.finished = target.state.phase == "finished"
+    _check_state(target, identity)
+    is_open = exists and target.state.phase != "running"
+    is_used = is_open and await target.has_versions()
+    if is_used and not options.changes_used_buckets:
+        raise OperatingError(
+            "Rucket's bucket already contains objects, and an import would block its writers. "
+            "Import into an empty bucket, or pass --change-used-buckets"
+        )
+    try:
+        await listing.inspect()
+    except RejectedError as error:
+        if error.code == "NoSuchBucket" and target.state.phase == "running":
+            raise OperatingError(f"{vanished_advice(target.name)} ({error})") from error
+        raise
+    needs_locks = bool(source.has_locks) and not options.skips_locks
+    if exists and needs_locks and not await target.has_setting("object-lock", b">Enabled<"):
+        raise OperatingError(
+            "Object Lock is enabled in the source, but not in Rucket's bucket. Enable it, or "
+            "pass --skip-locks"
+        )
+    modes = None
+    if target.state.phase == "none" and not is_used:
+        modes = _modes(source, options, is_new=not exists)
+    if not exists:
+        report.warn(
+            "The bucket is new in Rucket. This command does not copy its policy, lifecycle "
+            "rules, default encryption or default retention"
+        )
+    if modes is not None:
+        _describe(modes, report)
+    if options.is_dry_run:
+        return exists
+    if not exists:
+        await target.create(has_locks=needs_locks)
+    await _begin(target, identity, modes)
+    return True
+
+
+def _check_state(target: TargetBucket, identity: str) -> None:
+    if target.state.phase == "finished":
+        raise OperatingError(
+            f"the import from {target.state.source} is finished, so the bucket refuses further "
+            "passes. Nothing was compared. Use `rucket import compare` to look for missing versions"
+        )
+    if target.state.phase == "running" and target.state.source != identity:
+        raise OperatingError(
+            f"the bucket is being imported from {target.state.source}. Use that source, or "
+            f"run `rucket import abandon {target.name}`"
+        )
+
+
+def _modes(source: SourceBucket, options: Options, *, is_new: bool) -> BucketModes | None:
+    """No read-only request shows whether a source applies ACLs, so every bucket ignores them."""
+    strips_slashes = source.is_minio if options.strips_slashes is None else options.strips_slashes
+    modes = BucketModes(not options.keeps_acls, strips_slashes, source.is_minio, is_new)
+    return modes if modes.ignores_acls or strips_slashes or modes.expires_uploads else None
+
+
+def _describe(modes: BucketModes, report: BucketReport) -> None:
+    subject = "The bucket" if modes.is_new else "Unless you have configured its ACLs, the bucket"
+    if modes.ignores_acls:
+        report.warn(
+            f"{subject} ignores ACLs, so that no upload becomes public. If applications need "
+            "ACLs, pass --keep-acls in the first pass"
+        )
+    if modes.strips_slashes:
+        report.warn(
+            f"{subject} strips leading slashes from keys, as MinIO does. To prevent this, pass "
+            "--keep-slashes in the first pass"
+        )
+
+
+async def _begin(target: TargetBucket, identity: str, modes: BucketModes | None) -> None:
+    """The import begins only after the bucket has its modes, so the next pass repeats a failure."""
+    try:
+        await target.control(ImportControl("begin", identity, modes=modes))
+    except RejectedError as error:
+        if modes is None or _MALFORMED not in str(error):
+            raise
+        # An older server sets the modes only through its admin API.
+        try:
+            await target.set_modes(modes)
+        except RejectedError as refusal:
+            raise OperatingError(
+                f"cannot set how the bucket treats ACLs and keys: {refusal}. Upgrade the server, "
+                "or run the first pass with the root user's key"
+            ) from refusal
+        await target.control(ImportControl("begin", identity))

@@ -304,8 +304,10 @@ class _PassRun:
             if not name.startswith(("AWS_", "PYTEST_", "PYTHON", "S3TEST"))
             and "proxy" not in name.lower()
         }
+        proxies = self._target.connection().proxies
         return {
             **inherited,
+            **{f"{scheme}_proxy": url for scheme, url in proxies.items()},
             "AWS_EC2_METADATA_DISABLED": "true",
             "AWS_DEFAULT_REGION": self._target.s3_region,
             "AWS_CONFIG_FILE": os.devnull,

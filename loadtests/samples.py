@@ -13,6 +13,8 @@ import httpx
 import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
+from rucket_platform.clients.outbound_proxy import proxy_for
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -81,7 +83,9 @@ class Sampler(threading.Thread):
         found: dict[str, float] = {}
         for url in self._urls:
             with suppress(httpx.HTTPError, ValueError):
-                text = httpx.get(url, timeout=_TIMEOUT_S, trust_env=False).text
+                text = httpx.get(
+                    url, timeout=_TIMEOUT_S, trust_env=False, proxy=proxy_for(url)
+                ).text
                 for family in text_string_to_metric_families(text):
                     for sample in family.samples:
                         if sample.name.startswith(_METRIC_PREFIXES) and "le" not in sample.labels:

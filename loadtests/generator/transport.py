@@ -17,6 +17,7 @@ from gevent import monkey, socket
 
 from loadtests.contents import PIECE_BYTES_MAX
 from rucket_platform.clients.ca_certificates import ssl_context_for
+from rucket_platform.clients.outbound_proxy import connect_through, proxy_for, proxy_headers
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -107,6 +108,12 @@ class Transport:
         url = urlsplit(endpoint)
         self._tls = ssl_context_for(authority) if url.scheme == "https" else None
         self._address = (url.hostname, url.port or (443 if self._tls else 80))
+        self._endpoint, self._proxy = endpoint, proxy_for(endpoint)
+        self._origin = self._proxy_lines = b""
+        if self._proxy is not None and self._tls is None:
+            self._origin = f"http://{url.netloc}".encode()
+            lines = (f"{name}: {value}\r\n" for name, value in proxy_headers(self._proxy).items())
+            self._proxy_lines = "".join(lines).encode()
         self._timeout_s = timeout_s
         self._on_progress = on_progress
         self._socket: Any = None
@@ -133,6 +140,8 @@ class Transport:
             S3Error: There was no complete response.
         """
         response, is_reusable = Response(), False
+        if self._origin:
+            head = head.replace(b" ", b" " + self._origin, 1)[:-2] + self._proxy_lines + b"\r\n"
         try:
             self._connect()
             is_sent = self._send(head, body)
@@ -158,14 +167,17 @@ class Transport:
                 return
             self.close()
         try:
-            self._socket = socket.create_connection(self._address, self._timeout_s)
+            if self._proxy is None:
+                self._socket = socket.create_connection(self._address, self._timeout_s)
+            else:
+                self._socket = connect_through(self._proxy, self._endpoint, self._timeout_s)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls is not None:
                 self._socket = self._tls.wrap_socket(self._socket, server_hostname=self._address[0])
         except TimeoutError:
             raise
         except OSError as error:
-            raise S3Error(f"ConnectionFailed: {error.strerror}") from error
+            raise S3Error(f"ConnectionFailed: {error.strerror or error}") from error
         self._readable = gevent.get_hub().loop.io(self._socket.fileno(), 1)
 
     def _is_closed_by_peer(self) -> bool:

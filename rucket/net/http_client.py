@@ -65,11 +65,19 @@ class HttpResponse(NamedTuple):
     headers: http.client.HTTPMessage
 
 
+class Forwarding(NamedTuple):
+    """What a proxy needs in each plain HTTP request. `origin` precedes the request's target."""
+
+    origin: str
+    headers: Mapping[str, str]
+
+
 class Connection(http.client.HTTPConnection):
     """An HTTP connection that wraps a connected socket and never reconnects."""
 
     auto_open = 0
     idle_since_s = 0.0
+    forwarding: Forwarding | None = None
 
     @override
     def send(self, data: Any) -> None:
@@ -95,6 +103,11 @@ class Connection(http.client.HTTPConnection):
         """See `HttpClient.send_request`."""
         if "user-agent" not in map(str.lower, headers):
             headers = {**headers, "user-agent": USER_AGENT}
+        if self.forwarding is not None:
+            target, headers = (
+                self.forwarding.origin + target,
+                {**headers, **self.forwarding.headers},
+            )
         with self.corked(len(body)):
             self.request(method, target, body or None, headers)
         response = self.getresponse()
@@ -263,6 +276,18 @@ class HttpClient:
         is_default_port = self.port == _PORTS["http" if self.tls is None else "https"]
         return host if is_default_port else f"{host}:{self.port}"
 
+    @property
+    def forwarding(self) -> Forwarding | None:
+        """The additions to each request, if a proxy forwards the requests without a tunnel."""
+        proxy = self._proxy() if self.tls is None else None
+        if proxy is None or not proxy.forwards_http:
+            return None
+        return Forwarding(f"http://{self.host_header}", proxy.headers)
+
+    def _proxy(self) -> Proxy | None:
+        scheme = "http" if self.tls is None else "https"
+        return select_proxy(self._proxies, scheme, self.host, self.port)
+
     def send_request(
         self,
         method: str,
@@ -375,7 +400,7 @@ class HttpClient:
         Raises:
             OSError: the connection failed.
         """
-        if self.tls is None or select_proxy(self._proxies, "https", self.host) is not None:
+        if self.tls is None or self._proxy() is not None:
             return self._connection_over(self.open_socket())
         addresses = _resolve(self.host, self.port)
         if addresses == [self.host]:
@@ -401,12 +426,12 @@ class HttpClient:
             except BaseException:
                 sock.close()
                 raise
-        connection.sock = sock
+        connection.sock, connection.forwarding = sock, self.forwarding
         return connection
 
     def open_socket(self) -> socket.socket:
         """Opens a TCP connection without a TLS handshake. Raises the same errors as `connect`."""
-        proxy = select_proxy(self._proxies, "http" if self.tls is None else "https", self.host)
+        proxy = self._proxy()
         if proxy is None:
             return _connect_directly(self.host, self.port, self.timeout_s)
         *preferred, last = self._tunnel_hosts()
@@ -421,24 +446,32 @@ class HttpClient:
         For plain HTTP, the proxy receives only addresses that were checked here. For HTTPS, it
         receives the name, because proxies filter by name and local DNS may lack public names. That
         is safe, because no request is sent before the server's certificate has been verified.
+        A proxy that forwards a client command's requests also receives the name.
         """
         is_verified = self.tls is not None and self.tls.check_hostname
+        sends_name = is_verified or self.forwarding is not None
         try:
             addresses = _resolve(self.host, self.port)
         except socket.gaierror:
-            if not is_verified:
+            if not sends_name:
                 raise
             addresses = []
         for address in (self.host, *addresses):
             if is_metadata_address(address):
                 raise _metadata_error(address)
-        return [self.host] if is_verified else addresses
+        return [self.host] if sends_name else addresses
 
     def _connect_through(self, proxy: Proxy, host: str) -> socket.socket:
+        if proxy.needs_tls:
+            raise OSError(
+                f"TLS to the proxy {proxy.host} is not supported. Use its http:// URL, or add "
+                f"{self.host} to NO_PROXY"
+            )
         sock = None
         try:
             sock = _connect_directly(proxy.host, proxy.port, self.timeout_s)
-            proxy.open_tunnel(sock, host, self.port, self.timeout_s)
+            if self.forwarding is None:
+                proxy.open_tunnel(sock, host, self.port, self.timeout_s)
         except OSError as error:
             if sock is not None:
                 sock.close()

@@ -33,16 +33,27 @@ class Proxy:
     Attributes:
         exceptions: The domains, addresses and networks that are reached directly.
         credentials: ``USER:PASSWORD`` for Basic authentication, or an empty string.
+        forwards_http: Whether plain HTTP requests are sent to the proxy without a tunnel.
+        needs_tls: Whether the proxy's URL starts with ``https://``, which is not supported.
     """
 
     host: str
     port: int
     exceptions: tuple[str, ...] = ()
     credentials: str = field(default="", repr=False)
+    forwards_http: bool = False
+    needs_tls: bool = False
 
-    def applies_to(self, host: str) -> bool:
-        """Returns whether connections to the host of a URL use this proxy."""
-        return not any(_matches(host, each) for each in (*_LOOPBACK, *self.exceptions))
+    def applies_to(self, host: str, port: int = 0) -> bool:
+        """Returns whether connections to the host and port of a URL use this proxy."""
+        exceptions = (each.removesuffix(f":{port}") for each in self.exceptions)
+        return not any(_matches(host, each) for each in (*_LOOPBACK, *self.exceptions, *exceptions))
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers of each request that the proxy receives."""
+        encoded = base64.b64encode(self.credentials.encode()).decode()
+        return {"Proxy-Authorization": f"Basic {encoded}"} if encoded else {}
 
     def open_tunnel(self, sock: socket.socket, host: str, port: int, timeout_s: float) -> None:
         """Turns a connection to the proxy into a connection to `host`.
@@ -54,9 +65,7 @@ class Proxy:
             raise OSError(f"{host!r} is not a valid DNS name")
         target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         lines = [f"CONNECT {target} HTTP/1.1", f"Host: {target}", f"User-Agent: {USER_AGENT}"]
-        if self.credentials:
-            encoded = base64.b64encode(self.credentials.encode()).decode()
-            lines.append(f"Proxy-Authorization: Basic {encoded}")
+        lines += [f"{name}: {value}" for name, value in self.headers.items()]
         sock.sendall("\r\n".join([*lines, "", ""]).encode())
         status = _STATUS_LINE.match(_read_headers(sock, time.perf_counter() + timeout_s))
         if status is None:
@@ -83,29 +92,42 @@ def set_default_proxies(proxies: Proxies) -> None:
     _default_proxies.update(proxies)
 
 
-def select_proxy(proxies: Proxies | None, scheme: str, host: str) -> Proxy | None:
+def select_proxy(proxies: Proxies | None, scheme: str, host: str, port: int) -> Proxy | None:
     """Returns the proxy for a server, if any. If `proxies` is None, the defaults apply."""
     proxy = (_default_proxies if proxies is None else proxies).get(scheme)
-    return proxy if proxy is not None and proxy.applies_to(host) else None
+    return proxy if proxy is not None and proxy.applies_to(host, port) else None
 
 
 def parse_proxy_variables(variables: Mapping[str, str]) -> Proxies:
-    """Converts the result of `urllib.request.getproxies`. Only ``http://`` proxies are used."""
+    """Converts the result of `urllib.request.getproxies` for a client command.
+
+    The rule is boto3's, except that loopback addresses never use a proxy and ``NO_PROXY`` may
+    contain networks. Proxies such as Squid allow tunnels only to port 443 by default.
+    """
     exceptions = tuple(variables.get("no", "").replace(",", " ").split())
     proxies = {}
     for scheme in ("http", "https"):
         url = variables.get(scheme, "")
         with suppress(ValueError):
             parts = urlsplit(url if "://" in url else f"http://{url}")
-            if parts.scheme == "http" and parts.hostname:
+            if parts.scheme in {"http", "https"} and parts.hostname:
                 credentials = unquote(parts.netloc.rpartition("@")[0])
-                proxies[scheme] = Proxy(parts.hostname, parts.port or 80, exceptions, credentials)
+                proxies[scheme] = Proxy(
+                    parts.hostname,
+                    parts.port or 80,
+                    exceptions,
+                    credentials,
+                    forwards_http=True,
+                    needs_tls=parts.scheme == "https",
+                )
     return proxies
 
 
 def _matches(host: str, exception: str) -> bool:
     try:
-        return ipaddress.ip_address(host) in ipaddress.ip_network(exception, strict=False)
+        return ipaddress.ip_address(host) in ipaddress.ip_network(
+            exception.strip("[]"), strict=False
+        )
     except ValueError:
         domain = exception.lower().removeprefix("*").strip(".")
         return exception == "*" or f".{host.rstrip('.')}".endswith(f".{domain}")

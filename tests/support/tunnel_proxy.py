@@ -23,6 +23,7 @@ class _Handler(StubHandler):
 
     def do_GET(self):
         self.server.requests.append(self.headers)
+        self.server.targets.append(self.path)
         self.respond(200, self.server.body)
 
 
@@ -30,7 +31,7 @@ class _Handler(StubHandler):
 def tunnel_proxy(certificate_directory):
     """Runs the proxy. TLS inside a tunnel uses `cert.pem` and `key.pem` from the directory."""
     with StubServer(_Handler) as server:
-        server.tunnels, server.requests = [], []
+        server.tunnels, server.requests, server.targets = [], [], []
         server.response, server.body = b"HTTP/1.1 200 Connection established\r\n\r\n", b"body"
         server.tls = server_tls(certificate_directory)
         yield server

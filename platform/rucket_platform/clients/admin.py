@@ -496,6 +496,7 @@ class AdminClient:
             with httpx.Client(
                 timeout=httpx.Timeout(_TIMEOUT_S, read=timeout_s),
                 trust_env=False,
+                proxy=self._connection.proxy,
                 verify=ssl_context_for(self._connection.authority),
                 transport=self._transport,
             ) as client:

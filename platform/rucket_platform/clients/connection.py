@@ -13,6 +13,7 @@ class Connection:
         other_endpoints: The endpoints of the region's other nodes, as fallbacks. See
             `health.first_ready_endpoint`.
         authority: The CA certificate of the region in PEM format, or None for the public CAs.
+        proxy: The URL of the HTTP proxy, or None for a direct connection.
     """
 
     endpoint: str
@@ -22,3 +23,9 @@ class Connection:
     other_endpoints: tuple[str, ...] = ()
     authority: str | None = None
     session_token: str | None = field(default=None, repr=False)
+    proxy: str | None = field(default=None, repr=False)
+
+    @property
+    def proxies(self) -> dict[str, str]:
+        """The proxy in the form that boto3 expects."""
+        return {} if self.proxy is None else dict.fromkeys(("http", "https"), self.proxy)

@@ -17,6 +17,8 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from rucket_platform.clients.outbound_proxy import connect_through, proxy_headers
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -41,9 +43,9 @@ def _unverified_context() -> ssl.SSLContext:
     return context
 
 
-def probe(endpoint: str, *, timeout_s: float) -> Health:
+def probe(endpoint: str, *, timeout_s: float, proxy: str | None = None) -> Health:
     """Probe the readiness of `endpoint` once."""
-    status = _send_request(endpoint, _READY, timeout_s)
+    status = _send_request(endpoint, _READY, timeout_s, proxy)
     if status is None:
         return Health.UNREACHABLE
     return Health.READY if status == HTTPStatus.OK else Health.NOT_READY
@@ -64,7 +66,9 @@ def is_live(endpoint: str, *, timeout_s: float) -> bool:
     return _send_request(endpoint, _LIVE, timeout_s) == HTTPStatus.OK
 
 
-def _send_request(endpoint: str, path: str, timeout_s: float) -> int | None:
+def _send_request(
+    endpoint: str, path: str, timeout_s: float, proxy: str | None = None
+) -> int | None:
     """Send a GET request and return the status code, or None if there is no response."""
     url = urlsplit(endpoint)
     assert url.hostname is not None
@@ -73,8 +77,16 @@ def _send_request(endpoint: str, path: str, timeout_s: float) -> int | None:
         if url.scheme == "https"
         else HTTPConnection(url.hostname, url.port, timeout=timeout_s)
     )
+    target, headers = url.path.rstrip("/") + path, {}
     try:
-        connection.request("GET", url.path.rstrip("/") + path)
+        if proxy is not None:
+            connection.sock = connect_through(proxy, endpoint, timeout_s)
+            if url.scheme == "https":
+                context = _unverified_context()
+                connection.sock = context.wrap_socket(connection.sock, server_hostname=url.hostname)
+            else:
+                target, headers = f"http://{url.netloc}{target}", proxy_headers(proxy)
+        connection.request("GET", target, headers=headers)
         with connection.getresponse() as response:
             return response.status
     except (OSError, HTTPException):

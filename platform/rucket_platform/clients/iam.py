@@ -59,7 +59,10 @@ class IamClient:
             verify=ca_file_for(connection.authority),
             # Retrying CreateAccessKey could leave behind a key whose secret was never received.
             config=Config(
-                retries={"total_max_attempts": 1}, connect_timeout=5, read_timeout=30, proxies={}
+                retries={"total_max_attempts": 1},
+                connect_timeout=5,
+                read_timeout=30,
+                proxies=connection.proxies,
             ),
         )
 

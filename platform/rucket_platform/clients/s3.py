@@ -34,7 +34,7 @@ def _session() -> boto3.session.Session:
 
 
 def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client:
-    """Create a boto3 client for an endpoint, ignoring any proxy set in the environment.
+    """Create a boto3 client that uses only the connection's proxy.
 
     The caller must close the client.
     """
@@ -52,7 +52,7 @@ def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client
                 retries={"max_attempts": attempt_count_max, "mode": "standard"},
                 connect_timeout=5,
                 read_timeout=30,
-                proxies={},
+                proxies=connection.proxies,
             ),
         )
     return client

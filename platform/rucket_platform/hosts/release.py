@@ -59,6 +59,7 @@ _LOAD_BALANCER_MODULES = (
     "errors.py",
     "command_line.py",
     "clients/health.py",
+    "clients/outbound_proxy.py",
     "front/*.py",
 )
 

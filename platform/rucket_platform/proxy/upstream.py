@@ -10,6 +10,7 @@ import aiohttp
 from multidict import CIMultiDict
 from yarl import URL
 
+from rucket_platform.clients.outbound_proxy import proxy_for
 from rucket_platform.errors import ServerUnreachable, TargetError
 from rucket_platform.proxy.bodies import Disconnect
 from rucket_platform.proxy.operations import bucket_in_host
@@ -47,11 +48,12 @@ class UpstreamSettings:
 
 
 class Upstream:
-    """A pool of connections to the store. The proxy connects to no other address."""
+    """A pool of connections to the store. The proxy forwards requests to no other server."""
 
     def __init__(self, settings: UpstreamSettings) -> None:
         self._url = _parse_endpoint(settings.endpoint)
         self._secret_key = settings.secret_key
+        self._outbound_proxy = proxy_for(settings.endpoint)
         self._domains = [*_LOCAL_DOMAINS, *map(str.lower, settings.domains)]
         if not bucket_in_host(str(self._url.raw_host), self._domains):
             self._domains.append(str(self._url.raw_host))
@@ -105,6 +107,11 @@ class Upstream:
                 # The message of a timeout contains the URL, which may be presigned.
                 reason = "timed out" if isinstance(error, TimeoutError) else error
                 raise ServerUnreachable(f"The proxy cannot reach {self._url}: {reason}") from None
+            except aiohttp.ClientHttpProxyError as error:
+                raise ServerUnreachable(
+                    f"The proxy cannot reach {self._url}: HTTPS_PROXY refused the connection with "
+                    f"status {error.status}"
+                ) from None
             except aiohttp.ClientError:
                 raise Disconnect from None  # aiohttp would retry after its own exception.
             finally:
@@ -117,6 +124,7 @@ class Upstream:
             data=request.body,
             expect100=request.body is not None and expects_continue(request.headers),
             allow_redirects=False,
+            proxy=self._outbound_proxy,
             middlewares=(send_verbatim,),
         )
 

@@ -56,5 +56,6 @@ def _get(connection: Connection, path: str) -> httpx.Response:
         headers=dict(request.headers.items()),
         timeout=_TIMEOUT_S,
         trust_env=False,
+        proxy=connection.proxy,
         verify=ssl_context_for(connection.authority),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from rucket_platform.clients.connection import Connection
+from rucket_platform.clients.outbound_proxy import proxy_for
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,4 +66,5 @@ class Target:
             chosen.secret_access_key,
             authority=self.authority,
             session_token=chosen.session_token,
+            proxy=proxy_for(endpoint or self.endpoint),
         )

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
+from rucket_platform.clients.outbound_proxy import connect_through
 from rucket_platform.verify.results import Evidence, Status
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def check_certificate(connection: Connection, days_min: int) -> Evidence:
     context = ssl_context_for(connection.authority)
     try:
         with (
-            socket.create_connection((host, url.port or 443), _TIMEOUT_S) as plain,
+            _connect(connection) as plain,
             context.wrap_socket(plain, server_hostname=host) as secured,
         ):
             # Python has no public way to read the chain's dates.
@@ -54,6 +55,13 @@ def check_certificate(connection: Connection, days_min: int) -> Evidence:
     if days < days_min:
         return Evidence(f"{text}, in less than {days_min} days. Renew it.", Status.FAILED)
     return Evidence(f"{text}. It is trusted and matches the host.", brief=f"Valid for {days} days")
+
+
+def _connect(connection: Connection) -> socket.socket:
+    if connection.proxy is not None:
+        return connect_through(connection.proxy, connection.endpoint, _TIMEOUT_S)
+    url = urlsplit(connection.endpoint)
+    return socket.create_connection((url.hostname, url.port or 443), _TIMEOUT_S)
 
 
 def _is_loopback(host: str) -> bool:

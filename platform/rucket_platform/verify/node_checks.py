@@ -55,9 +55,9 @@ def check_load_balancer(connection: Connection, scratch: Scratch) -> Evidence:
 def check_node(region: Region, name: str, scratch: Scratch) -> Evidence:
     """Require a node to be ready, to accept the stack's key, and to have working devices."""
     url = region.nodes[name]
-    health = probe(url, timeout_s=_PROBE_TIMEOUT_S)
-    require(health is Health.READY, f"Node {name} at {url} is {health}. Check the node's log.")
     connection = region.target.connection(endpoint=url)
+    health = probe(url, timeout_s=_PROBE_TIMEOUT_S, proxy=connection.proxy)
+    require(health is Health.READY, f"Node {name} at {url} is {health}. Check the node's log.")
     scratch.client(connection).list_buckets()
     region.responding.append(url)
     admin = AdminClient(connection)

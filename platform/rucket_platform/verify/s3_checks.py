@@ -174,7 +174,13 @@ class S3Checks:
             S3SigV4QueryAuth(credentials, "s3", connection.s3_region, 900).add_auth(request)
         context = ssl_context_for(connection.authority)
         try:
-            return httpx.get(str(request.url), verify=context, trust_env=False, timeout=30)
+            return httpx.get(
+                str(request.url),
+                verify=context,
+                trust_env=False,
+                proxy=connection.proxy,
+                timeout=30,
+            )
         except httpx.HTTPError as error:
             raise CheckEnded(f"A request failed: {error!r}") from None
 

@@ -20,13 +20,14 @@ from urllib.request import (
     ProxyHandler,
     Request,
     build_opener,
+    getproxies,
 )
 
 from typing_extensions import override
 
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.client_tls import create_client_context
-from rucket.net.outbound_proxy import USER_AGENT
+from rucket.net.outbound_proxy import USER_AGENT, parse_proxy_variables, select_proxy
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 
@@ -166,8 +167,7 @@ class AdminClient:
         request = Request(  # noqa: S310 -- the endpoint is an HTTP or HTTPS URL
             url + target.removeprefix("/"), content or None, headers, method=method
         )
-        # Ignore the environment's proxy settings for a local server.
-        proxies = ProxyHandler({} if is_loopback(self._endpoint) else None)
+        proxies = ProxyHandler(None if _uses_proxy(self._endpoint) else {})
         opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._tls_context), _NoRedirects)
         opener.addheaders = [("User-Agent", USER_AGENT)]
         timeout_s = timeout_s or TIMEOUT_S
@@ -266,6 +266,11 @@ def _to_operating_error(http_error: HTTPError, target_hint: str) -> OperatingErr
     if target_hint and http_error.code in {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN}:
         hint += f". {target_hint}"
     return OperatingError(f"refused: {message} ({code}){hint}")
+
+
+def _uses_proxy(endpoint: SplitResult) -> bool:
+    proxies, host = parse_proxy_variables(getproxies()), endpoint.hostname or ""
+    return select_proxy(proxies, endpoint.scheme, host, endpoint.port or 0) is not None
 
 
 def is_loopback(endpoint: SplitResult) -> bool:

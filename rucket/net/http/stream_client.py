@@ -37,6 +37,8 @@ class StreamClient:
         self._tasks = tasks
         self._idle: list[_Connection] = []
         self.host = client.host_header
+        self._origin, headers = client.forwarding or ("", {})
+        self._proxy_lines = [f"{name}: {value}" for name, value in headers.items()]
 
     async def send(
         self,
@@ -45,7 +47,7 @@ class StreamClient:
         timeout_s: float | None = None,
     ) -> _Response:
         """See `HttpStreams.send`."""
-        lines = [f"{request.method} {request.target} HTTP/1.1"]
+        lines = [f"{request.method} {self._origin}{request.target} HTTP/1.1", *self._proxy_lines]
         lines += [f"{name}: {value}" for name, value in request.headers.items()]
         if request.method not in {"GET", "HEAD"}:
             lines.append(f"content-length: {request.size_bytes}")

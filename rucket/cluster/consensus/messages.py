@@ -267,6 +267,7 @@ class Handshake(_Message, frozen=True, tag=17):
         wall_ms: The sender's wall clock, or 0 if not reported.
         keeps_leases: Whether the sender honors the promises that read leases require.
         history: None if the sender runs a release that does not compare histories.
+        sync_us: How long the sender's Raft log takes to sync, or 0 if not reported.
     """
 
     name: str
@@ -278,6 +279,7 @@ class Handshake(_Message, frozen=True, tag=17):
     wall_ms: int = 0
     keeps_leases: bool = False
     history: History | None = None
+    sync_us: int = 0
 
 
 class LearnerHeartbeat(_Message, frozen=True, tag=20):

@@ -13,12 +13,14 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.consensus_state import ConsensusState, RolledBackStateError
+from rucket.cluster.log.disk_speed import DiskSpeed
 from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.model.errors import CorruptionError, OperatingError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk
     from rucket.ports.random import Random
     from rucket.ports.tasks import Tasks
@@ -43,6 +45,7 @@ class RaftLogStorage:
 
     Attributes:
         consensus_state: The record numbers that this node has seen from other voters.
+        speed: How long the latest writes took.
     """
 
     def __init__(
@@ -52,9 +55,11 @@ class RaftLogStorage:
         create_storage: Callable[[], Wal],
         tasks: Tasks,
         random: Random,
+        clock: Clock,
     ) -> None:
         self._disk, self._directory, self._create_storage = disk, directory, create_storage
-        self._tasks, self._random = tasks, random
+        self._tasks, self._random, self._clock = tasks, random, clock
+        self.speed = DiskSpeed()
         self.raft_log, self.storage = RaftLog(), create_storage()
         self.consensus_state = ConsensusState(disk, directory)
 
@@ -124,9 +129,12 @@ class RaftLogStorage:
     async def write(self) -> None:
         """Makes the pending changes durable."""
         if payloads := self.raft_log.take_unwritten():
+            started_s = self._clock.monotonic_s()
             records = await retry_while_disk_full(
                 self._tasks, lambda: self.storage.append(payloads)
             )
+            ended_s = self._clock.monotonic_s()
+            self.speed.samples.append((ended_s, ended_s - started_s))
             self.raft_log.record_written(records)
 
     async def compact(self, applied: int, synced_sequence_number: int) -> None:

@@ -54,6 +54,7 @@ from rucket.cluster.log.bootstrap import choose_bootstrap_node
 from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpHost
 from rucket.cluster.log.clock_comparison import REQUEST_INTERVAL_S, ClusterClock
 from rucket.cluster.log.committed_commands import CommittedCommands, tip_of
+from rucket.cluster.log.disk_speed import Handover
 from rucket.cluster.log.divergence import DivergenceDetector, DivergencePorts
 from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.cluster.log.learners import Learner, Learners
@@ -181,6 +182,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             ports.create_raft_log_storage,
             ports.tasks,
             ports.random,
+            ports.clock,
         )
         self._consensus_state = self._storage.consensus_state
         self._has_new_record_numbers = False
@@ -195,6 +197,8 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._accepted = AcceptedProposals()
         self._cluster_clock = ClusterClock(node, ports.clock)
         self._compared_s = 0.0
+        self._handover = Handover()
+        self._successors: set[str] = set()  # Empty unless a handover is in progress.
         self._barriers = ReadBarriers(ports.tasks, ports.random.token_bytes(4))
         self._lease = LeaseHolder(ports.clock, lease)
         self._events: list[Callable[[], None]] = []
@@ -475,6 +479,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._clock.wall_ms(),
             keeps_leases=True,
             history=self._divergence.describe(is_leader=self.is_leader),
+            sync_us=self._storage.speed.reported_us(self._clock.monotonic_s()),
         )
         return raft_log.term, handshake
 
@@ -748,7 +753,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         commands are waiting, they are therefore delayed until the previous entry is acknowledged,
         and are then appended as one entry.
         """
-        count = len(self._accepted)
+        count = 0 if self._successors else len(self._accepted)
         return count >= _PIPELINED_COUNT_MIN or (count > 0 and not member.awaits_majority)
 
     async def _apply_committed(
@@ -842,19 +847,24 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     # --- Leadership and rollback detection
     def _review_leadership(self, member: RaftNode) -> None:
-        """Transfers leadership if this node's clock is wrong, or if this node is marked out.
+        """Transfers leadership if this node has a wrong clock or a slow disk, or is marked out.
 
         A running node is marked out when all of its devices have failed. It should not remain the
         leader, because re-encoding runs on the leader and needs a working device.
         """
         now_s = self._clock.monotonic_s()
+        if self._successors:
+            self._successors = self._handover.successors(now_s) if member.is_leader else set()
+            member.transfer_leadership(self._successors)
         if now_s - self._compared_s < REQUEST_INTERVAL_S:
             return
         self._compared_s = now_s
         self._links.send_handshakes(sorted(self.members - {self._node}))
         self._cluster_clock.evaluate(self.members)
         out = {name for name, node in self._nodes.items() if node.is_out}
-        member.avoids_leadership = self._cluster_clock.is_wrong or self._node in out
+        faster = self._storage.speed.faster_voters(self._reported_sync_us(member), now_s)
+        is_unsuitable = self._cluster_clock.is_wrong or self._node in out
+        member.avoids_leadership = is_unsuitable or bool(faster)
         if member.is_leader and member.avoids_leadership:
             deviations = self._cluster_clock.deviations
             with_correct_clock = {
@@ -864,9 +874,31 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 and not deviation.is_wrong
             }
             healthy = {name for name in with_correct_clock if node_of(name) not in out}
-            member.transfer_leadership(
-                healthy or (with_correct_clock if self._cluster_clock.is_wrong else set())
+            successors = healthy & faster
+            if successors:
+                self._hand_over(successors, now_s)
+            elif is_unsuitable:
+                last_resort = with_correct_clock if self._cluster_clock.is_wrong else set()
+                member.transfer_leadership(healthy or last_resort)
+
+    def _hand_over(self, successors: set[str], now_s: float) -> None:
+        """Starts handing over leadership to a voter with a faster disk."""
+        self._handover.begin(successors, now_s)
+        self._successors = self._handover.successors(now_s)
+        if self._storage.speed.record_handover(now_s):
+            _logger.warning(
+                "this node is handing over leadership, because its Raft log takes %.0f ms to "
+                "sync and other nodes are much faster. Check the disk that holds %s",
+                self._storage.speed.sync_s(now_s) * 1000,
+                self._ports.raft_log_directory,
             )
+
+    def _reported_sync_us(self, member: RaftNode) -> dict[str, int]:
+        """Returns the sync time that each reachable voter has reported."""
+        voters = member.members & self._reachable
+        return {
+            each.name: each.sync_us for each in self._handshakes.values() if each.name in voters
+        }
 
     def _broadcast_record_numbers(self) -> None:
         """Broadcasts the number of the latest Raft log record seen from each voter.

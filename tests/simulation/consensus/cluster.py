@@ -147,6 +147,21 @@ def fill_disks(cluster: Cluster) -> None:
     cluster.mishaps = (*MISHAPS, *["full"] * 5)
 
 
+def slow_disks(cluster: Cluster) -> None:
+    """Makes disks slow and fast again at random."""
+    cluster.mishaps = (*MISHAPS, *["slow"] * 12)
+
+
+class _SlowWal(Wal):
+    """A Raft log's storage whose appends take additional time."""
+
+    delay: Callable[[], Awaitable[None]]
+
+    async def append(self, payloads: Any) -> Any:
+        await self.delay()
+        return await super().append(payloads)
+
+
 @contextmanager
 def replaced(where: Any, name: str, replacement: Any) -> Iterator[None]:
     """Has something else stand in a class or module for a while."""
@@ -227,11 +242,13 @@ class Node:
         may_diverge: whether the scenario has given this node a different history. Any other node
             that stops because of its history fails the run.
         refusal: the error with which the node stopped because of its history.
+        sync_s: the additional time that each write to the Raft log takes.
     """
 
     def __init__(self, cluster: Cluster, name: str, peers: Collection[str]) -> None:
         self.cluster, self.name = cluster, name
         self.peers = self.known = peers
+        self.sync_s = 0.0
         self._away_s = 0.0
         self._is_retired = False
         self.may_diverge = False
@@ -305,8 +322,12 @@ class Node:
         tasks, disk = SimulatedTasks(process), machine.device.attach(process)
         random = SimulatedRandom(cluster.scheduler, f"{machine.name}{process.name}")
 
+        async def delay() -> None:
+            if self.sync_s:
+                await tasks.sleep(self.sync_s)
+
         def wal(directory: str, mode: SyncMode) -> Wal:
-            return Wal(
+            created = _SlowWal(
                 disk,
                 directory,
                 tasks,
@@ -315,6 +336,8 @@ class Node:
                 _SEGMENT_SIZE_BYTES,
                 sync=SyncStrategy(mode),
             )
+            created.delay = delay
+            return created
 
         ports = ReplicatedLogPorts(
             disk,
@@ -571,6 +594,8 @@ class Cluster:
                     if is_full
                     else device.capacity_bytes - device.free_bytes()
                 )
+            case "slow":
+                node.sync_s = 0.0 if node.sync_s else self.random.choice((0.1, 0.4))
             case "disk" if self.random.random() < 0.5 and self.bears_the_loss_of(node):
                 node.replace_disk()
             case _:
@@ -616,6 +641,7 @@ class Cluster:
         """Once all is well again, each node answers, and all have the same."""
         self.blocked.clear()
         for node in self.nodes.values():
+            node.sync_s = 0.0
             node.machine.forget_crash()
             node.machine.device.capacity_bytes = node.machine.device.capacity_bytes_whole
         healed_s = self.scheduler.now_s

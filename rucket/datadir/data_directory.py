@@ -143,6 +143,7 @@ class DataDirectory:
         self.absent_replicas = posixpath.join(root, "run", "absent")
         self.jobs = posixpath.join(root, "run", "jobs")
         self.peer_health = posixpath.join(root, "run", "peers")
+        self.peer_space = posixpath.join(root, "run", "peer-space")
         self.node_socket = posixpath.join(root, "run", "node.sock")
         self._identity = posixpath.join(root, "rucket.json")
         self._sealing_key = posixpath.join(root, "keys", "sealing.key")

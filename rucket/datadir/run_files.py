@@ -95,6 +95,11 @@ def peer_health_file(directory: DataDirectory) -> RunFile[dict[str, Health]]:
     return RunFile(directory.peer_health, dict[str, Health], {}, directory.disk)
 
 
+def peer_space_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
+    """Returns the file with the free space that the other nodes report in their heartbeats."""
+    return RunFile(directory.peer_space, dict[str, int], {}, directory.disk)
+
+
 def jobs_file(directory: DataDirectory) -> RunFile[tuple[JobStatus, ...]]:
     """Returns the file with the status of this node's jobs."""
     return RunFile(directory.jobs, tuple[JobStatus, ...], (), directory.disk)

@@ -54,7 +54,11 @@ class _Header(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Ping(_Header, frozen=True, tag=1):
-    """Requests an empty reply."""
+    """Requests a reply without a body.
+
+    The reply's `size_bytes` is the server's free space (`rucket.model.node_space`) plus 1, or 0 if
+    the server does not report it.
+    """
 
     call: int
 

@@ -274,7 +274,7 @@ class RepairBacklog(Protocol):
         ...
 
     def writable_nodes(self) -> set[str]:
-        """Returns the reachable nodes that have at least one device accepting blobs.
+        """Returns the reachable nodes that have a working device with free space.
 
         This call blocks.
         """

@@ -104,6 +104,13 @@ class ReplicaStore(Blobs, Protocol):
         """Whether any device is writable, regardless of its free space."""
         ...
 
+    def replica_space_bytes(self) -> int:
+        """Returns the free space to advertise to peers (`rucket.model.node_space`).
+
+        The result is 0 if no device can store more replicas.
+        """
+        ...
+
     @override
     def store_all(
         self,
@@ -173,9 +180,13 @@ class BlobPeer(FragmentSource, Protocol):
 
     Blocking calls have a timeout, and they do not block at all while the peer is known to be down.
     `read_fragment` requires cluster version 5, and may be called only on the main event loop.
+
+    Attributes:
+        space_bytes: the free space that the peer last advertised (`rucket.model.node_space`).
     """
 
     name: str
+    space_bytes: int
 
     @property
     def is_unreachable(self) -> bool:

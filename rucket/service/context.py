@@ -229,6 +229,8 @@ class GatewayContext(ServiceContext):
         monitoring: The status and history that each node records.
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
             The call is blocking.
+        has_free_space: Returns whether the data directory has space for the metadata of new
+            objects. The call is blocking.
         has_declared_state: Returns True once the node's readiness no longer depends on the
             declarations being applied.
     """
@@ -237,4 +239,5 @@ class GatewayContext(ServiceContext):
     jobs: Jobs | None = None
     monitoring: Monitoring | None = None
     is_full_unlike_peers: Callable[[], bool] | None = None
+    has_free_space: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from rucket.cluster.fullness import is_full
 from rucket.model.errors import OperatingError, S3Error
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
 from rucket.service.sessions.shared_work import SharedWork
@@ -127,6 +128,9 @@ class HealthChecks:
 
     async def _has_storage(self) -> bool:
         context = self._context
+        has_free_space = context.has_free_space
+        if has_free_space is not None and not await context.tasks.run_blocking(has_free_space):
+            return False
         if context.repair_backlog is not None:
             return await has_replica_quorum(context)
         if context.devices is not None:
@@ -147,7 +151,8 @@ class HealthChecks:
 
 
 def _has_working_device(devices: Devices) -> bool:
-    return any(devices.check(number).state == "ok" for number in devices.paths())
+    views = map(devices.check, devices.paths())
+    return any(view.state == "ok" and not is_full(view) for view in views)
 
 
 class CapacityHealth:

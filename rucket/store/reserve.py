@@ -52,6 +52,18 @@ def free_beyond_reserve(disk: Disk, path: str) -> int:
     return disk.free_bytes(path) - 2 * reserve_bytes(disk.capacity_bytes(path))
 
 
+def has_free_space(disk: Disk, directory: str) -> bool:
+    """Returns whether the disk of a data directory has space for commands that store data.
+
+    Raises:
+        DeviceError: The free space cannot be determined.
+    """
+    try:
+        return disk.free_bytes(directory) >= reserve_bytes(disk.capacity_bytes(directory))
+    except FileNotFoundError as error:
+        raise DeviceError(f"{directory} is missing: is its disk mounted?") from error
+
+
 class Reserve:
     """The reserve on the disk that holds the WAL and the index. Its methods may block briefly.
 

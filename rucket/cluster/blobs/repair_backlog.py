@@ -146,12 +146,14 @@ class ClusterRepairBacklog(RepairBacklog):
 
     @override
     def writable_nodes(self) -> set[str]:
-        found = {self._members.local_name} if self._local_report().has_storage else set()
+        is_writable = self._local_report().has_storage and self._store.replica_space_bytes()
+        found = {self._members.local_name} if is_writable else set()
         for peer in self._members.peers:
             with suppress(DeviceError):
                 # An earlier release has no report, and leaves lost devices out of its capacity.
                 report = peer.report()
-                if report.has_storage if report else peer.disk_usage().size_bytes:
+                has_storage = report.has_storage if report else peer.disk_usage().size_bytes
+                if has_storage and peer.space_bytes:
                     found.add(peer.name)
         return found
 

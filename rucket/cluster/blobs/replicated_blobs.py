@@ -12,6 +12,9 @@
 The node that receives a write assigns the blob ID, and the other nodes store their replicas under
 that ID. A node that was down fetches the missed blobs later
 (`rucket.cluster.blobs.replica_repair`). Device selection and blob listings are local to each node.
+
+Writes treat a full node like a node that is down. If the local node is full, the blob is stored
+only on other nodes.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ from rucket.model.replica_messages import (
     encode_batch,
 )
 from rucket.ports.blobs import Blobs, BlobWriter
-from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id
+from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id, new_file_blob_id
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -155,8 +158,25 @@ class ReplicatedBlobs(Blobs):
             if writer is not None:
                 return writer
         self._require_reachable_quorum(level)
-        local = self._local.create(storage_class, size_bytes_expected, device)
-        return _ReplicatedWriter(self, local, size_bytes_expected, level)
+        try:
+            local = self._local.create(storage_class, size_bytes_expected, device)
+        except StorageFullError:
+            if not self._can_bypass_local(size_bytes_expected or 0, level):
+                raise
+            blob_id = new_file_blob_id(self._local.device_for(storage_class), self._random)
+            local = _SkippedReplica(blob_id)
+            return _ReplicatedWriter(self, local, size_bytes_expected, level, is_local=False)
+        return _ReplicatedWriter(self, local, size_bytes_expected, level, is_local=True)
+
+    def _can_bypass_local(self, size_bytes: int, level: DurabilityLevel) -> bool:
+        """Returns whether this whole node is full, and the other nodes alone can form a quorum.
+
+        If only the devices of one storage class are full, the write must fail. Otherwise, the
+        peers would store the blob on the devices of another class.
+        """
+        peers = self._members.peers
+        count = sum(peer.space_bytes > size_bytes and not peer.is_unreachable for peer in peers)
+        return count > self._needed_count(level) and not self._local.replica_space_bytes()
 
     def _create_coded(
         self, storage_class: str, size_bytes: int, device: int | None, level: DurabilityLevel
@@ -164,7 +184,7 @@ class ReplicatedBlobs(Blobs):
         """Creates a writer for an erasure-coded blob.
 
         Returns None if the blob must be replicated instead, for example because too many nodes are
-        down.
+        down or full.
         """
         members, wanted = self._members, self._redundancy.fragments
         profile = wanted and members.map.profile_for(wanted)
@@ -173,21 +193,26 @@ class ReplicatedBlobs(Blobs):
         if device is None:
             device = self._local.device_for(storage_class)
         blob_id = new_coded_blob_id(device, *profile, self._random)
+        coder = coder_for(profile)
+        fragment_bytes = coder.fragment_size_bytes(size_bytes)
+        full = {peer.name for peer in members.peers if peer.space_bytes <= fragment_bytes}
         holders = members.map.fragment_holders(blob_id, profile.fragment_count)
         unreachable = {peer.name for peer in members.peers if peer.is_unreachable}
-        reachable_count = sum(name != "" and name not in unreachable for name in holders)
         needed_count = (
             profile.fragment_count if level is DurabilityLevel.DURABLE else profile.data_count + 1
         )
-        if reachable_count < needed_count:
-            return None
-        writers = FragmentWriters(
-            blob_id, size_bytes, coder_for(profile), self._local, self._threads, self._budget
-        )
-        try:
-            return writers.start(members, holders, needed_count)
-        except (DeviceError, StorageFullError):
-            return None  # Replication may choose another device.
+        while len(set(holders) - full - unreachable - {""}) >= needed_count:
+            writers = FragmentWriters(
+                blob_id, size_bytes, coder, self._local, self._threads, self._budget
+            )
+            with_space = ["" if name in full else name for name in holders]
+            try:
+                return writers.start(members, with_space, needed_count)
+            except StorageFullError:
+                full.add(members.local_name)  # The next attempt does not use the local devices.
+            except DeviceError:
+                break  # Replication may choose another device.
+        return None
 
     @override
     def store_all(
@@ -207,9 +232,11 @@ class ReplicatedBlobs(Blobs):
 
         try:
             blob_ids = self._local.store_all(storage_class, bodies, device, on_ids_assigned)
-        except BaseException:
+        except BaseException as error:
             for quorum in quorums:
                 quorum.abort()
+            if isinstance(error, StorageFullError) and self._can_bypass_local(size_bytes, level):
+                return [self._stream(storage_class, body, device) for body in bodies]
             raise
         self.wait_for_quorum(quorums, blob_ids, level)
         return blob_ids
@@ -223,7 +250,8 @@ class ReplicatedBlobs(Blobs):
         """
         groups: dict[tuple[BlobPeer, ...], list[tuple[BlobId, Buffer]]] = {}
         for blob_id, body in zip(blob_ids, bodies, strict=True):
-            groups.setdefault(tuple(self.write_targets(blob_id)), []).append((blob_id, body))
+            holders = tuple(self.write_targets(blob_id, level, len(body)))
+            groups.setdefault(holders, []).append((blob_id, body))
         quorums = []
         for targets, blobs in groups.items():
             quorum = self.quorum_for([blob_id for blob_id, _ in blobs], targets, level)
@@ -241,27 +269,44 @@ class ReplicatedBlobs(Blobs):
             half = len(bodies) // 2
             first = self.store_all(storage_class, bodies[:half], device)
             return first + self.store_all(storage_class, bodies[half:], device)
-        writer = self.create(storage_class, len(bodies[0]), device)
+        return [self._stream(storage_class, bodies[0], device)]
+
+    def _stream(self, storage_class: str, body: Buffer, device: int | None) -> BlobId:
+        writer = self.create(storage_class, len(body), device)
         try:
-            writer.write(bodies[0])
-            return [writer.finish()]
+            writer.write(body)
+            return writer.finish()
         except BaseException:
             writer.abort()
             raise
 
-    def write_targets(self, blob_id: BlobId) -> list[BlobPeer]:
+    def write_targets(
+        self, blob_id: BlobId, level: DurabilityLevel, size_bytes: int, local_count: int = 1
+    ) -> list[BlobPeer]:
         """Returns the other nodes that receive a replica of a new blob.
 
-        These are the holders according to the placement. While a holder is unhealthy, the next node
-        in the ranking substitutes for that holder.
+        These are the holders according to the placement. While a holder is unhealthy or full, the
+        next node in the ranking substitutes for that holder.
+
+        Args:
+            local_count: 1 if this node stores a replica, and otherwise 0.
         """
         ranked = self._members.peers_named(self._members.map.ranked(blob_id))
         reachable = [peer for peer in ranked if not peer.is_unreachable]
-        healthy = [peer for peer in reachable if not peer.is_unhealthy]
-        unhealthy = [peer for peer in reachable if peer not in healthy]
+        healthy = [
+            peer for peer in reachable if peer.space_bytes > size_bytes and not peer.is_unhealthy
+        ]
         # The local replica of a leaving node is lost with that node.
-        local_count = int(self._members.is_staying(self._members.local_name))
-        return (healthy + unhealthy)[: self._members.map.policy.replica_count - local_count]
+        local_count *= self._members.is_staying(self._members.local_name)
+        count = self._members.map.policy.replica_count - local_count
+        if len(healthy) >= count:
+            return healthy[:count]
+        others = [peer for peer in reachable if peer not in healthy]
+        targets = healthy + [peer for peer in others if peer.space_bytes > size_bytes]
+        if local_count + len(targets) <= self._needed_count(level):
+            # Without the full nodes, the write is certain to fail, and their reports may be stale.
+            targets += [peer for peer in others if peer not in targets]
+        return targets[:count]
 
     def _needed_count(self, level: DurabilityLevel) -> int:
         """Returns how many other nodes must store a replica."""
@@ -288,11 +333,16 @@ class ReplicatedBlobs(Blobs):
         return WriteQuorumError(self._needed_count(level) + 1, self._replica_count)
 
     def quorum_for(
-        self, blob_ids: Sequence[BlobId], targets: Sequence[BlobPeer], level: DurabilityLevel
+        self,
+        blob_ids: Sequence[BlobId],
+        targets: Sequence[BlobPeer],
+        level: DurabilityLevel,
+        *,
+        is_local: bool = True,
     ) -> WriteQuorum:
         """Creates the write quorum for new blobs that are about to be sent to the given nodes."""
         members = self._members
-        names = [members.local_name, *(peer.name for peer in targets)]
+        names = [members.local_name] * is_local + [peer.name for peer in targets]
         return WriteQuorum(self._threads, blob_ids, members, names, self._needed_count(level) + 1)
 
     def wait_for_quorum(
@@ -329,7 +379,9 @@ class ReplicatedBlobs(Blobs):
         members = self._members
         names = {*holders_of(members.map, blob_id), *holders_of(members.full_map, blob_id)}
         if coding_of(blob_id) is None:
-            names.update(peer.name for peer in self.write_targets(blob_id))
+            names.update(
+                peer.name for peer in self.write_targets(blob_id, self._redundancy.level, 0)
+            )
         return members.peers_named(sorted(names))
 
     @override
@@ -366,8 +418,40 @@ class ReplicatedBlobs(Blobs):
         return ReplicatedReader(blob_id, reader, self._members.peers_for(blob_id))
 
 
+class _SkippedReplica(BlobWriter):
+    """Stands in for the local replica on a full node, and discards the data."""
+
+    def __init__(self, blob_id: BlobId) -> None:
+        self._id = blob_id
+
+    @property
+    @override
+    def blob_id(self) -> BlobId:
+        return self._id
+
+    @override
+    def reserve(self) -> BlobId:
+        return self._id
+
+    @override
+    def write(self, data: Buffer) -> None:
+        pass
+
+    @override
+    def finish(self) -> BlobId:
+        return self._id
+
+    @override
+    def abort(self) -> None:
+        pass
+
+
 class _ReplicatedWriter(BlobWriter):
-    """Writes a blob locally and sends its replicas to other nodes."""
+    """Writes a blob locally and sends its replicas to other nodes.
+
+    Args:
+        is_local: Whether `local` stores a replica, which then counts toward the quorum.
+    """
 
     def __init__(
         self,
@@ -375,7 +459,10 @@ class _ReplicatedWriter(BlobWriter):
         local: BlobWriter,
         size_bytes: int | None,
         level: DurabilityLevel,
+        *,
+        is_local: bool,
     ) -> None:
+        self._is_local = is_local
         self._blobs = blobs
         self._local = local
         self._size_bytes = size_bytes
@@ -404,8 +491,9 @@ class _ReplicatedWriter(BlobWriter):
 
     def _start_uploads(self, blob_id: BlobId) -> WriteQuorum:
         if self._quorum is None:
-            targets = self._blobs.write_targets(blob_id)
-            quorum = self._quorum = self._blobs.quorum_for([blob_id], targets, self._level)
+            blobs, level, is_local = self._blobs, self._level, self._is_local
+            targets = blobs.write_targets(blob_id, level, self._size_bytes or 0, int(is_local))
+            quorum = self._quorum = blobs.quorum_for([blob_id], targets, level, is_local=is_local)
             self._uploads = [
                 peer.send(
                     blob_id, self._size_bytes, quorum.callback_for(peer), quorum.may_skip(peer)

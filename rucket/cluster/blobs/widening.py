@@ -60,7 +60,9 @@ class WideningPolicy:
         if self._map is not members.map:
             self._map, self._stable_since_s = members.map, now_s
             self._wanted = self._wanted_profile()
-        if members.map != members.full_map or any(each.is_unreachable for each in members.peers):
+        # While nodes are down or full, large blobs may be written as replicas.
+        is_degraded = any(each.is_unreachable or not each.space_bytes for each in members.peers)
+        if members.map != members.full_map or is_degraded:
             self._stable_since_s = now_s
             return None
         is_due = members.is_rebalancing_enabled and now_s - self._stable_since_s >= self._delay_s

@@ -45,7 +45,6 @@ from rucket.datadir.run_files import (
     ClusterJobs,
     absent_replicas_file,
     jobs_file,
-    peer_health_file,
     repair_work_file,
 )
 from rucket.devices.administration import DeviceAdministration
@@ -93,7 +92,7 @@ from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.read_lease import ReadLease
 from rucket.store.rebuilding import CheckpointSource
-from rucket.store.reserve import Reserve
+from rucket.store.reserve import Reserve, has_free_space
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode
 from rucket.store.wal.reader import log_extent
@@ -351,6 +350,7 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
         open_log=partial(open_log, settings),
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
+        has_free_space=partial(has_free_space, OsDisk(), directory.root),
         has_declared_state=DECLARATIONS.allows_readiness,
         is_full_unlike_peers=None
         if cluster is None
@@ -420,8 +420,7 @@ def _build_client(
     tasks = create_tasks(thread_count, waiting_count_max)
     index = SqliteIndexReader(directory.index)
     is_maintenance = not serves_requests and row_versions is not None
-    health = peer_health_file(directory)
-    cluster = connect_cluster(settings.cluster, index, health, sends_heartbeats=is_maintenance)
+    cluster = connect_cluster(settings.cluster, index, directory, sends_heartbeats=is_maintenance)
     devices = open_node_devices(
         directory,
         settings.storage,

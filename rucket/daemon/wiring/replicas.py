@@ -21,6 +21,7 @@ from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.fragments.open_fragments import OpenFragments
+from rucket.cluster.fullness import estimate_space_bytes
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
@@ -33,7 +34,13 @@ from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.monitoring_files import MonitoringFiles
-from rucket.datadir.run_files import absent_replicas_file, jobs_file, repair_work_file
+from rucket.datadir.run_files import (
+    absent_replicas_file,
+    jobs_file,
+    peer_health_file,
+    peer_space_file,
+    repair_work_file,
+)
 from rucket.devices.node_devices import DeviceWatch
 from rucket.jobs.compaction import PacedCompaction
 from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
@@ -65,11 +72,10 @@ if TYPE_CHECKING:
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_resources import JobResources
-    from rucket.datadir.run_files import RunFile
+    from rucket.datadir.data_directory import DataDirectory
     from rucket.jobs.governor import Governor
     from rucket.jobs.runner import Job
     from rucket.jobs.throttle import Throttle
-    from rucket.model.health import Health
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
     from rucket.net.cluster.member_identity import MemberIdentity
@@ -126,7 +132,7 @@ class ClusterParts:
 def connect_cluster(
     settings: ClusterSettings,
     index: IndexReader | None,
-    health: RunFile[dict[str, Health]] | None = None,
+    directory: DataDirectory | None = None,
     *,
     sends_heartbeats: bool = True,
 ) -> ClusterParts | None:
@@ -134,18 +140,20 @@ def connect_cluster(
     caller must close the result.
 
     Args:
-        health: shares the health of the peers among the processes of this node.
-        sends_heartbeats: whether this process writes `health`. All other processes read it.
+        directory: holds the files in which the processes of this node share the state of the peers.
+        sends_heartbeats: whether this process writes those files. All other processes read them.
     """
     if not settings.is_enabled:
         return None
     identity = identity_of(settings, SystemClock())
-    if health is None:
+    if directory is None:
         watch = PeerMonitor()
-    elif sends_heartbeats:
-        watch = PeerMonitor(write_report=health.write)
     else:
-        watch = PeerMonitor(read_report=health.read)
+        health, space = peer_health_file(directory), peer_space_file(directory)
+        if sends_heartbeats:
+            watch = PeerMonitor(write_report=health.write, write_space=space.write)
+        else:
+            watch = PeerMonitor(read_report=health.read, read_space=space.read)
 
     def connect(node: ClusterNode) -> ReplicaClient:
         address = blob_address(parse_bind_address(node.address))
@@ -153,7 +161,7 @@ def connect_cluster(
         client = HttpClient(
             url, RESPONSE_TIMEOUT_S, identity.client, server_name(node.name), clock, proxies=DIRECT
         )
-        return ReplicaClient(node.name, client, clock, watch, is_fragment_run)
+        return ReplicaClient(node.name, client, clock, watch, is_fragment_run, estimate_space_bytes)
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
     cluster = ClusterParts(settings, identity, members, watch)
@@ -211,7 +219,9 @@ async def serve_replicas(
         GroupDigestVerifier(local, lambda: closing(open_blocking_index(settings))),
         MonitoringFiles(directory, context.clock).respond,
     )
-    links = LinkService(local, tasks, fragments=OpenFragments(local, tasks))
+    links = LinkService(
+        local, tasks, fragments=OpenFragments(local, tasks), measure_space=local.replica_space_bytes
+    )
     if tracing is not None:
         application = tracing.trace_nodes(application, _SPAN_NAME)
         links.begin_span = partial(tracing.begin_node_span, _SPAN_NAME)

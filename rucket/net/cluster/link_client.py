@@ -202,12 +202,15 @@ class PeerLink:
 
     # --- requests
 
-    def ping(self, on_response: Callable[[], None]) -> None:
-        """Sends a heartbeat, and calls `on_response` if the peer responds."""
+    def ping(self, on_response: Callable[[int | None], None]) -> None:
+        """Sends a heartbeat, and calls `on_response` if the peer responds.
+
+        The argument is the peer's free space, or None if the peer did not report it.
+        """
 
         def on_done(reply: Reply | None, _: memoryview) -> None:
             if reply is not None:
-                on_response()
+                on_response(reply.size_bytes - 1 if reply.size_bytes else None)
 
         number = next(self._numbers)
         call = Call(number, Lane.CONTROL, encode_header(Ping(number)), (), on_done, may_retry=True)

@@ -1,8 +1,9 @@
 """Watches all peers of a process from a single thread.
 
-Only one process per node sends heartbeats, and it publishes the health of each peer. The other
-processes read that report. They probe a peer themselves only if a request is stuck or if the report
-contradicts their own view, so an idle process sends nothing and an outdated report does no harm.
+Only one process per node sends heartbeats, and it publishes the health and the free space of each
+peer. The other processes read that report. They probe a peer themselves only if a request is stuck
+or if the report contradicts their own view, so an idle process sends nothing and an outdated report
+does no harm.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.health import Health
+from rucket.model.node_space import AMPLE_BYTES
 from rucket.net.cluster.link_dialer import LinkLoop
 from rucket.net.elastic_threads import ElasticThreads
 
@@ -38,6 +40,7 @@ class WatchedPeer(Protocol):
     """A peer whose state is checked periodically."""
 
     name: str
+    space_bytes: int
 
     def check(self, reported: Health | None) -> Health:
         """Enforces timeouts, starts any probe that is due, and returns the peer's health.
@@ -60,6 +63,7 @@ class PeerMonitor:
         read_report: returns the health report published by the process that sends the heartbeats.
             Pass None if this process sends them itself.
         write_report: publishes this process's health report.
+        read_space, write_space: the same for the free space of the peers.
 
     Attributes:
         loop: serves the blob links.
@@ -70,14 +74,18 @@ class PeerMonitor:
         self,
         read_report: Callable[[], dict[str, Health]] | None = None,
         write_report: Callable[[dict[str, Health]], None] | None = None,
+        read_space: Callable[[], dict[str, int]] = dict,
+        write_space: Callable[[dict[str, int]], None] = lambda _: None,
     ) -> None:
+        self._read_space = read_space
+        self._write_space = write_space
         self.loop = LinkLoop()
         self.uses_links = False
         self._read_report = read_report
         self._write_report = write_report
         self._lock = threading.Lock()
         self._peers: list[WatchedPeer] = []
-        self._report: dict[str, Health] | None = None
+        self._report: tuple[dict[str, Health], dict[str, int]] | None = None
         self._check_count = 0
         self._is_closed = threading.Event()
         self._writer = ElasticThreads(1, "peer-report")
@@ -116,14 +124,22 @@ class PeerMonitor:
         with self._lock:
             peers = list(self._peers)
         if self._read_report is not None:
-            report = self._read_report()
+            report, space = self._read_report(), self._read_space()
+            for each in peers:
+                each.space_bytes = space.get(each.name, AMPLE_BYTES)
             return {each.name: each.check(report.get(each.name, Health.HEALTHY)) for each in peers}
         found = {each.name: each.check(None) for each in peers}
         self._check_count += 1
-        is_due = found != self._report or self._check_count % _REWRITE_AFTER_CHECKS == 0
+        space = {each.name: each.space_bytes for each in peers}
+        is_due = (found, space) != self._report or self._check_count % _REWRITE_AFTER_CHECKS == 0
         # The write has its own thread, because it blocks if the data directory's disk hangs.
         is_writing = self._writing is not None and not self._writing.done()
         if self._write_report is not None and is_due and not is_writing:
-            self._writing = self._writer.submit(partial(self._write_report, found))
-            self._report = found
+            self._writing = self._writer.submit(partial(self._publish, found, space))
+            self._report = found, space
         return found
+
+    def _publish(self, health: dict[str, Health], space: dict[str, int]) -> None:
+        assert self._write_report is not None, "only the process that sends heartbeats publishes"
+        self._write_report(health)
+        self._write_space(space)

@@ -36,6 +36,7 @@ from rucket.model.crc32c import crc32c
 from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
 from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
+from rucket.model.node_space import AMPLE_BYTES
 from rucket.model.records import UNDECODABLE
 from rucket.model.replica_messages import (
     BACKLOG,
@@ -95,6 +96,9 @@ detects unresponsive peers separately.
 
 SYNCED_BYTES_PER_S_MIN: Final = 10_000_000
 
+USAGE_INTERVAL_S: Final = 5.0
+"""How often the disk usage is requested from a peer whose heartbeats do not include it."""
+
 WAIT_S_MAX: Final = 1.0
 UPLOAD_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -117,6 +121,8 @@ class ReplicaClient(BlobPeer):
         watch: shared by all clients of the process. By default, the client has its own.
         is_fragment_run: receives the blob ID and the size of each `start_read`, and returns whether
             the peer should keep the fragment open for further reads.
+        estimate_space: derives the free space from the disk usage of a peer that runs an earlier
+            release. By default, such a peer is assumed to have free space.
     """
 
     def __init__(
@@ -126,8 +132,12 @@ class ReplicaClient(BlobPeer):
         clock: Clock,
         watch: PeerMonitor | None = None,
         is_fragment_run: Callable[[BlobId, int], bool] = lambda *_: False,
+        estimate_space: Callable[[DiskUsage], int] | None = None,
     ) -> None:
         self.name = name
+        self.space_bytes = AMPLE_BYTES
+        self._estimate_space = estimate_space
+        self._usage_due_s = clock.monotonic_s() + USAGE_INTERVAL_S
         self._is_fragment_run = is_fragment_run
         self.changed = threading.Condition()
         self.waiting_bytes = 0
@@ -228,9 +238,19 @@ class ReplicaClient(BlobPeer):
             self._send_request("GET", "")
             self._record_heartbeat(started_s)
 
-    def _record_heartbeat(self, started_s: float) -> None:
+    def _record_heartbeat(self, started_s: float, space_bytes: int | None = None) -> None:
         now_s = self._clock.monotonic_s()
         self._detector.record_heartbeat(now_s, now_s - started_s)
+        if space_bytes is not None:
+            self.space_bytes, self._usage_due_s = space_bytes, now_s + USAGE_INTERVAL_S
+        elif self._estimate_space is not None and now_s >= self._usage_due_s:
+            self._usage_due_s = now_s + USAGE_INTERVAL_S
+            with suppress(RuntimeError):  # this client is being closed
+                self._readers.submit(partial(self._request_space, self._estimate_space))
+
+    def _request_space(self, estimate: Callable[[DiskUsage], int]) -> None:
+        with suppress(DeviceError):
+            self.space_bytes = estimate(self.disk_usage())
 
     def _probe(self) -> None:
         """Probes the peer on a new connection."""

@@ -38,6 +38,7 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.feature_versions import MIRRORS_VERSION
+from rucket.model.node_space import advertised_bytes
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of
@@ -48,7 +49,7 @@ from rucket.store.blobs.listing import Pager, merge_groups, merge_walks, read_ah
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.placement import Candidate, DeviceShare, ReplicaSpread, choose_device
-from rucket.store.reserve import free_beyond_reserve
+from rucket.store.reserve import free_beyond_reserve, reserve_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -76,6 +77,16 @@ and the index.
 
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
 _LOCATIONS_MAX: Final = 16 * 1024
+
+
+def replica_space_bytes(free_bytes: int, capacity_bytes: int) -> int:
+    """Returns the free space that a device advertises to peers.
+
+    Half a reserve is held back for the replicas that peers send before they learn that the device
+    is full.
+    """
+    reserve = reserve_bytes(capacity_bytes)
+    return advertised_bytes(free_bytes - max(2 * reserve, REPLICA_HEADROOM_BYTES) - reserve // 2)
 
 
 class AdoptingBlobs(DeviceBlobStore, Protocol):
@@ -339,6 +350,17 @@ class NodeBlobs(Blobs):
     def accepts_replicas(self) -> bool:
         """See `ReplicaStore.accepts_replicas`."""
         return not all(map(self._refuses_writes, self._devices))
+
+    def replica_space_bytes(self) -> int:
+        """See `ReplicaStore.replica_space_bytes`."""
+        disk, space_bytes = self._disk, 0
+        usable = [number for number in self._devices if not self._refuses_writes(number)]
+        for number in [each for each in usable if not self._is_unresponsive(each)] or usable:
+            path = self._devices[number].path
+            with contextlib.suppress(DeviceError, FileNotFoundError):
+                found = replica_space_bytes(disk.free_bytes(path), disk.capacity_bytes(path))
+                space_bytes = max(space_bytes, found)
+        return space_bytes
 
     def lost_devices(self) -> frozenset[int]:
         """See `ReplicaStore.lost_devices`."""

@@ -90,6 +90,7 @@ class LinkService:
         tasks: a dedicated thread pool. See `ReplicaApp` for the reason.
         begin_span: starts a trace span for a request, as a child of the given remote span.
         fragments: serves streamed reads. If None, they are served as ordinary reads.
+        measure_space: returns the free space to report in heartbeats. This call blocks.
 
     Attributes:
         reserved_bytes: the memory that is reserved for the pending requests and the unsent
@@ -102,12 +103,34 @@ class LinkService:
         tasks: Tasks,
         begin_span: Callable[[str], Span] = lambda _: NO_SPAN,
         fragments: FragmentSource | None = None,
+        measure_space: Callable[[], int] | None = None,
     ) -> None:
+        self._measure_space = measure_space
+        self._is_measuring = False
+        self._reported_space = 0
         self.fragments = fragments
         self.store = store
         self.tasks = tasks
         self.begin_span = begin_span
         self.reserved_bytes = 0
+
+    def reported_space(self) -> int:
+        """Returns the value for the reply to a `Ping`, and measures the space for the next reply.
+
+        A heartbeat must not wait for a disk.
+        """
+        if self._measure_space is not None and not self._is_measuring:
+            self._is_measuring = True
+            self.tasks.spawn(self._update_space(self._measure_space), "measure space")
+        return self._reported_space
+
+    async def _update_space(self, measure: Callable[[], int]) -> None:
+        try:
+            self._reported_space = await self.tasks.run_blocking(measure) + 1
+        except OperatingError:
+            self._reported_space = 0
+        finally:
+            self._is_measuring = False
 
     def wrap(self, application: Application) -> Application:
         """Wraps `application` to handle link upgrade requests. Other requests pass through."""
@@ -243,7 +266,7 @@ class ServedLink(ServingHandler):
             case CancelUpload():
                 self._cancel(header.upload)
             case Ping():
-                self._send(Reply(header.call))
+                self._send(Reply(header.call, size_bytes=self._service.reported_space()))
             case KeepAlive():
                 self._needs_keep_alive = False
 

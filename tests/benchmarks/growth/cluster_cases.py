@@ -50,6 +50,7 @@ class _Peer:
     """The requests of `BlobPeer` that these jobs use."""
 
     is_unreachable = is_unhealthy = False
+    space_bytes = 1 << 40
 
     def __init__(self, name: str, store: Any, groups: GroupDigestVerifier) -> None:
         self.name, self._store, self._groups = name, store, groups

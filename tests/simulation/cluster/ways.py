@@ -21,6 +21,7 @@ from rucket.model.errors import (
     OperatingError,
 )
 from rucket.model.group_messages import confirmation_of, decode_bulk_read, encode_bulk_read
+from rucket.model.node_space import AMPLE_BYTES
 from rucket.model.replica_messages import HEAD_SIZE_BYTES, decode_batch
 from rucket.ports.replicas import BlobHead, DiskUsage, never_skip
 from tests.simulator.errors import ProcessKilled, SimulationError
@@ -167,6 +168,12 @@ class Way:
             or (self.name, near) in cluster.blocked
             or (near, self.name) in cluster.blocked_blob_ports
         )
+
+    @property
+    def space_bytes(self) -> int:
+        """See `BlobPeer.space_bytes`. A node is either full or has ample space."""
+        far = self._ways.node.cluster.nodes.get(self.name)
+        return 0 if far and far.machine.device.free_bytes() <= 0 else AMPLE_BYTES
 
     @property
     def is_unhealthy(self) -> bool:

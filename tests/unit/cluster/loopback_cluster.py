@@ -147,7 +147,9 @@ class Node:
         application = ReplicaApp(
             self.own, self._tasks, lambda: self.watermark_hlc, log=self._read_log, groups=groups
         )
-        links = self.links = LinkService(self.own, self._tasks)
+        links = self.links = LinkService(
+            self.own, self._tasks, measure_space=self.own.replica_space_bytes
+        )
         self._server = UpgradableServer(
             links.wrap(application) if self.has_link else application,
             lambda error: render_malformed_request(error.status, error.reason),

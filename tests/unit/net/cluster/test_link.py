@@ -337,7 +337,7 @@ def test_the_upload_of_a_vanished_client_is_discarded(world: LinkWorld) -> None:
 def test_a_client_that_breaks_the_rules_stores_and_holds_nothing(
     world: LinkWorld, requests: list[tuple[Read | StorePiece, bytes]]
 ) -> None:
-    world.link.ping(lambda: None)
+    world.link.ping(lambda _: None)
     world.settle()
     frames = FrameWriter()
     for header, body in requests:

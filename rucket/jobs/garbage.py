@@ -50,6 +50,9 @@ _BATCH_SIZE = 500
 _LIST_BATCH_SIZE = 4000
 """The batch is large because each listing may have to scan a whole directory or segment."""
 
+_DEFERRED_BATCHES_PER_STEP = 5
+"""Five batches of deferred deletions release about as many blobs as a step can remove."""
+
 GARBAGE_INTERVAL_S = 2.0
 ORPHAN_INTERVAL_S = 60 * 60.0
 ORPHAN_RETRY_S = 60.0
@@ -142,6 +145,9 @@ class GarbageCollector:
             CorruptionError: A listed blob is not garbage. Nothing was removed.
         """
         processed = await process_deferred_deletions(self._context)
+        for _ in range(_DEFERRED_BATCHES_PER_STEP - 1 if processed else 0):
+            if not await process_deferred_deletions(self._context):
+                break
         return processed + await self._remove_batch()
 
     async def _remove_batch(self) -> int:

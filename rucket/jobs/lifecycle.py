@@ -83,6 +83,7 @@ if TYPE_CHECKING:
 __all__ = ["ACTIONS_IN_FLIGHT_MAX", "LifecyclePass"]
 
 _BLOCKED_POLL_S = 2.0
+_LEADER_POLL_S = 5.0
 _RESCAN_FACTOR = 10
 """The least pause after a pass with holds, as a multiple of the duration of the pass."""
 
@@ -135,7 +136,7 @@ class LifecyclePass:
             leader_only=True,
             retry_s=interval_s,
             corruption_retry_s=interval_s,
-            leader_poll_s=interval_s,
+            leader_poll_s=min(interval_s, _LEADER_POLL_S),
             prepare=partial(record_removal_of_peers, self._context),
             stand_by=self._stand_by,
             run_now=self._progress.start_over,

@@ -17,6 +17,7 @@ from rucket import removal
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
 from rucket.ports.jobs import JobName
+from rucket.ports.tasks import for_each_concurrently
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
@@ -74,10 +75,12 @@ class MissedDeletions:
         if not entries:
             return StepResult(INTERVAL_S)
         permit = await tasks.run_blocking(removal.permit_collected, entries)
-        for device, part in permit.by_device(context.blobs.device_of).items():
+        parts = permit.by_device(context.blobs.device_of)
+
+        async def remove_from(device: int) -> None:
             try:
                 deletion = tasks.run_cacheable_on_device(
-                    device, removal.remove, context.blobs, part
+                    device, removal.remove, context.blobs, parts[device]
                 )
                 await tasks.await_device(device, deletion)
             except DeviceUnavailableError as error:
@@ -86,6 +89,8 @@ class MissedDeletions:
                     "job will free it later: %s",
                     error,
                 )
+
+        await for_each_concurrently(tasks, parts, remove_from, len(parts))
         self._position = entries[-1].sequence_number
         pause_s = min(context.clock.monotonic_s() - started_s, _STEP_PAUSE_S_MAX)
         return StepResult(INTERVAL_S if self._position == applied else pause_s, len(entries))

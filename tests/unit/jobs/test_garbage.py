@@ -245,3 +245,12 @@ def test_garbage_is_removed_from_all_devices_at_once(world, monkeypatch):
 
     assert world.run(GarbageCollector(world.gateway, lambda: None).step()) == 4
     assert world.gateway.clock.monotonic_s() - started_s < 30  # `run` adds ten seconds.
+
+
+def test_a_step_releases_as_many_deferred_blobs_as_it_can_remove(world):
+    world.put_of_blobs("key", [content(10, salt=number) for number in range(450)])
+    world.run(delete_object(world.gateway, world.bucket, Deletion("key")))
+
+    world.run(GarbageCollector(world.gateway, lambda: None).step())
+
+    assert not world.blobs.finished

@@ -195,3 +195,9 @@ async def test_expirations_share_log_syncs_in_large_batches(store, monkeypatch):
 
     assert await LifecyclePass(context, LifecycleMetrics(), 1).run() == 150
     assert counts[0] == 150
+
+
+async def test_a_new_leader_does_not_wait_for_the_next_interval(store):
+    await store.fill()
+
+    assert store.start().leader_poll_s <= 5

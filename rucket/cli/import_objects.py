@@ -154,6 +154,19 @@ def import_objects(
     skip_locks: Annotated[
         bool, typer.Option("--skip-locks", help="Do not copy retention and legal holds.")
     ] = False,
+    skip_annotations: Annotated[
+        bool,
+        typer.Option(
+            "--skip-annotations", help="Do not check for annotations, which are never copied."
+        ),
+    ] = False,
+    accept_losses: Annotated[
+        bool,
+        typer.Option(
+            "--accept-losses",
+            help="Copy versions although they lose annotations, lock fields or an SSE-KMS ETag.",
+        ),
+    ] = False,
     opaque_etags: Annotated[
         bool,
         typer.Option(
@@ -178,7 +191,7 @@ def import_objects(
         bool,
         typer.Option(
             "--accept-missing",
-            help="Finish even if a store refuses some versions. The exit code is still 1.",
+            help="Finish even if some versions are damaged or refused. The exit code is still 1.",
         ),
     ] = False,
     endpoint: EndpointOption = None,
@@ -205,6 +218,8 @@ def import_objects(
         changes_used_buckets=change_used_buckets,
         skips_tags=skip_tags,
         skips_locks=skip_locks,
+        skips_annotations=skip_annotations,
+        accepts_losses=accept_losses,
         has_opaque_etags=opaque_etags,
         prefix=prefix,
         is_current_only=current_only,

@@ -30,6 +30,9 @@ MANIFEST_BYTES_MAX: Final = 4 * 1024 * 1024
 BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
 """The limit for the object data in a request with several changes."""
 
+OPAQUE_ETAG_SUFFIX: Final = "-1"
+"""Marks an imported ETag that looks like an MD5 digest, but does not derive from the data."""
+
 MANIFEST_LENGTH: Final = struct.Struct(">I")
 
 _Time = Annotated[int, msgspec.Meta(ge=0, lt=2**47)]

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.migration.objects.connection import OutageError, RejectedError, TransientError
+from rucket.migration.objects.damage import Damage
 from rucket.migration.objects.report import PROBLEMS_KEPT, Problem
 from rucket.migration.objects.source import ChangedError, UncopyableError
 from rucket.migration.objects.transfer import BAD_DIGEST, Transfers
@@ -13,7 +14,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.imports import ChangeResult, RemoveVersion, UpdateVersion
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Awaitable, Callable, Iterator
 
     from rucket.migration.objects.inventory import Pair
     from rucket.migration.objects.listing import Listed
@@ -40,6 +41,7 @@ class Changes:
 
     Attributes:
         encrypted_count: The copied versions that the source stores encrypted.
+        damage: Needs an `offer` of each listed version, to recognize damaged versions.
     """
 
     def __init__(
@@ -61,6 +63,8 @@ class Changes:
         self._batch_started_s = 0.0
         self._consecutive_failures = 0
         self.encrypted_count = 0
+        self.damage = Damage(source)
+        self.checks = self._transfers.checks
 
     def fail(
         self, version: Listed | StoredVersion | Change, reason: str, *, is_permanent: bool
@@ -93,26 +97,36 @@ class Changes:
         except TransientError as error:
             self.fail(version, str(error), is_permanent=False)
             self._consecutive_failures += 1
-            # A store can also respond with 503 for one damaged object.
             is_down = isinstance(error, OutageError) and self._consecutive_failures > 1
             if is_down or self._consecutive_failures >= _CONSECUTIVE_FAILURES_MAX:
                 raise OperatingError(f"requests keep failing: {error}") from error
         else:
             self._consecutive_failures = 0
 
+    async def attempt(
+        self, version: Listed | StoredVersion, work: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Runs `work` within `isolating`. If the source fails, `flush` repeats `work`."""
+        with self.isolating(version):
+            try:
+                await work()
+            except TransientError as error:
+                if error.url != self._source.connection.url:
+                    raise
+                await self.damage.set_aside(version, error, lambda: self.attempt(version, work))
+
     async def copy(self, pair: Pair) -> None:
         """Copies a version or delete marker."""
-        copy = None
-        with self.isolating(pair.listed):
-            if self._options.is_dry_run:
-                is_encrypted = await self._transfers.probe(pair.listed)
-                self.encrypted_count += is_encrypted
-                self._report.copied += 1
-                self._report.copied_bytes += pair.listed.size_bytes
-            else:
-                copy = await self._transfers.copy(pair)
-        if copy is None:
-            return
+        work = self._probe if self._options.is_dry_run else self._copy
+        await self.attempt(pair.listed, lambda: work(pair))
+
+    async def _probe(self, pair: Pair) -> None:
+        self._count_copy(await self._transfers.probe(pair))
+        self.damage.note_served(pair.listed)
+
+    async def _copy(self, pair: Pair) -> None:
+        copy = await self._transfers.copy(pair)
+        self.damage.note_served(pair.listed)
         if copy.result is None:
             await self._enqueue(_Queued(copy.put, (pair, copy)), len(copy.data))
         else:
@@ -120,15 +134,18 @@ class Changes:
 
     async def recheck(self, pair: Pair) -> None:
         """Compares the tags and locks of a version that has been copied, and updates them."""
-        stored, found = pair.stored, None
+        await self.attempt(pair.listed, lambda: self._recheck(pair))
+
+    async def _recheck(self, pair: Pair) -> None:
+        stored = pair.stored
         assert stored is not None
-        with self.isolating(stored):
-            found = await self._source.read_attributes(pair.listed, None, stored)
-            self._report.rechecked += 1
-            expected = stored.tags, stored.retention, bool(stored.legal_hold)
-            if (found.tags, found.retention, bool(found.legal_hold)) == expected:
-                found = None
-        if found is not None:
+        losses: list[str] = []
+        found = await self.checks.read_attributes(pair.listed, None, stored, losses)
+        self._report.rechecked += 1
+        for loss in losses:
+            self._report.warn(loss, 1)
+        expected = stored.tags, stored.retention, bool(stored.legal_hold)
+        if (found.tags, found.retention, bool(found.legal_hold)) != expected:
             await self._enqueue(_Queued(found))
 
     async def remove(self, version: StoredVersion) -> None:
@@ -143,16 +160,32 @@ class Changes:
         self._batch_bytes += size_bytes
         is_full = len(self._batch) >= _BATCH_COUNT or self._batch_bytes >= _BATCH_BYTES
         if is_full or now_s - self._batch_started_s >= _BATCH_AGE_S:
-            await self.flush()
+            await self._send_batch()
 
     async def flush(self) -> None:
-        """Sends the waiting changes."""
+        """Sends the waiting changes, and names the versions for which the source keeps failing."""
+        await self._send_batch()
+        while self.damage.has_suspects:
+            for suspect in await self.damage.find_damaged(self._options.concurrency):
+                reason = suspect.reason
+                if suspect.is_damaged:
+                    reason = (
+                        f"the version may be damaged, because the source serves others: {reason}"
+                    )
+                self.fail(suspect.version, reason, is_permanent=suspect.is_damaged)
+            await self._send_batch()
+
+    async def _send_batch(self) -> None:
         batch, self._batch, self._batch_bytes = self._batch, [], 0
         if self._options.is_dry_run or not batch:
             results = [ChangeResult("changed")] * len(batch)
         else:
             data = [origin[1].data for _, origin in batch if origin]
-            results = await self._target.apply([each.change for each in batch], data)
+            try:
+                results = await self._target.apply([each.change for each in batch], data)
+            except (RejectedError, TransientError) as error:
+                # The whole batch has failed, and not only the version that has filled it.
+                raise OperatingError(str(error)) from error
         for (change, origin), result in zip(batch, results, strict=True):
             if origin is not None:
                 await self._settle(*origin, result)
@@ -165,27 +198,36 @@ class Changes:
 
     async def _settle(self, pair: Pair, copy: Copy, result: ChangeResult) -> None:
         """Records a copy. After a mismatch, the version is first read once more."""
-        report = self._report
-        with self.isolating(pair.listed):
-            if result.code == BAD_DIGEST:
-                # Stores differ in whether the ETag of an encrypted object derives from its data.
-                is_opaque = copy.is_encrypted or self._options.has_opaque_etags
-                copy = await self._transfers.copy(pair, trusts_etag=not is_opaque)
-                result = copy.result or (await self._target.apply([copy.put], [copy.data]))[0]
-            if result.status == "failed":
-                self._refused(copy.put, result)
-                return
-            report.copied += 1
-            report.copied_bytes += copy.put.size_bytes
-            if result.is_verified:
-                report.verified_by_digest += 1
-            elif copy.was_reread:
-                report.verified_by_rereading += 1
-            elif not copy.put.is_delete_marker:
-                report.warn("Rucket confirmed only the size of the data", 1)
-            self.encrypted_count += copy.is_encrypted
-            for loss in copy.losses:
-                report.warn(loss, 1)
+
+        async def copy_again() -> None:
+            # Stores differ in whether the ETag of an encrypted object derives from its data.
+            is_opaque = copy.is_encrypted or self._options.has_opaque_etags
+            new = await self._transfers.copy(pair, trusts_etag=not is_opaque)
+            self._record(new, new.result or (await self._target.apply([new.put], [new.data]))[0])
+
+        if result.code == BAD_DIGEST:
+            await self.attempt(pair.listed, copy_again)
+        else:
+            self._record(copy, result)
+
+    def _record(self, copy: Copy, result: ChangeResult) -> None:
+        if result.status == "failed":
+            self._refused(copy.put, result)
+            return
+        self._count_copy(copy)
+        if result.is_verified:
+            self._report.verified_by_digest += 1
+        elif copy.was_reread:
+            self._report.verified_by_rereading += 1
+        elif not copy.put.is_delete_marker:
+            self._report.warn("Rucket confirmed only the size of the data", 1)
+
+    def _count_copy(self, copy: Copy) -> None:
+        self._report.copied += 1
+        self._report.copied_bytes += copy.put.size_bytes
+        self.encrypted_count += copy.is_encrypted
+        for loss in copy.losses:
+            self._report.warn(loss, 1)
 
     def _refused(self, change: Change, result: ChangeResult) -> None:
         reason = f"{result.message.rstrip('.')} ({result.code})"

@@ -16,7 +16,7 @@ import msgspec
 
 from rucket.migration.objects.views import COLUMNS, Views, decode_row
 from rucket.model.errors import OperatingError
-from rucket.model.imports import StoredVersion
+from rucket.model.imports import OPAQUE_ETAG_SUFFIX, StoredVersion
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -185,7 +185,7 @@ def _order_if_equal(listed: Listed, stored: StoredVersion | None) -> int | None:
         and (stored.modified_ms == listed.modified_ms or _keeps_date(stored))
         and stored.is_delete_marker == listed.is_delete_marker
         and stored.size_bytes == listed.size_bytes
-        and listed.etag in (stored.etag, "")
+        and (listed.etag in (stored.etag, "") or stored.etag == listed.etag + OPAQUE_ETAG_SUFFIX)
     ):
         return stored.order
     return None

@@ -11,6 +11,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
+from rucket.migration.objects.bucket_losses import bucket_losses
 from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import uncovered_buckets
@@ -167,7 +168,7 @@ class _BucketPass:
 
     async def estimate(self) -> None:
         async def recheck(version: Listed) -> None:
-            await self._source.read_attributes(version, None, None)
+            await self._changes.checks.read_attributes(version, None, None, [])
 
         if not (self.report.error or self.report.finished):
             await self._downtime.estimate(recheck, has_bucket=self._exists)
@@ -282,6 +283,7 @@ class _BucketPass:
                     report.versions += 1
                     report.size_bytes += listed.size_bytes
                     self._downtime.offer(listed)
+                    self._changes.damage.offer(listed)
                 if pair.is_equal:
                     equal_count += 1
                     if pair.stored is not None and pair.stored.modified_ms != listed.modified_ms:
@@ -335,23 +337,24 @@ class _BucketPass:
             )
 
         async def check(version: StoredVersion) -> None:
-            with changes.isolating(version):
-                if not await self._listing.is_absent(version):
-                    if other := inventory.listed_ancestor(version.key):
-                        raise UncopyableError(
-                            f"the source no longer lists this key, because the key {other!r} hides "
-                            f"it. The copy was kept, but may be outdated. See {_HIDDEN_OBJECTS}"
-                        )
-                    raise OperatingError(
-                        f"the source's listing is incomplete: it omits version "
-                        f"{version.version_id} of {version.key!r}, which still exists. Nothing "
-                        "was removed. Check the source, and run the command again"
+            if not await self._listing.is_absent(version):
+                if other := inventory.listed_ancestor(version.key):
+                    raise UncopyableError(
+                        f"the source no longer lists this key, because the key {other!r} hides "
+                        f"it. The copy was kept, but may be outdated. See {_HIDDEN_OBJECTS}"
                     )
-                inventory.add_absent(version)
+                raise OperatingError(
+                    f"the source's listing is incomplete: it omits version "
+                    f"{version.version_id} of {version.key!r}, which still exists. Nothing "
+                    "was removed. Check the source, and run the command again"
+                )
+            inventory.add_absent(version)
 
         if not any(inventory.absent()):
             self._observer.begin_stage(f"Deletions in {report.source}", count)
-            await self._for_each(inventory.unlisted(), check)
+            await self._for_each(
+                inventory.unlisted(), lambda each: changes.attempt(each, lambda: check(each))
+            )
         self._observer.begin_stage(f"Removing from {report.destination}", count)
         await self._for_each(inventory.absent(), changes.remove)
         return count
@@ -380,11 +383,15 @@ class _BucketPass:
             (not source.supports_tags, "The source does not support tags"),
             (options.skips_tags, "Tags were neither copied nor compared"),
             (options.skips_locks, "Retention and legal holds were neither copied nor compared"),
+            (options.skips_annotations, "Annotations were neither copied nor looked for"),
         ):
             if applies:
                 self.report.warn(text)
         if warning := hidden_objects_warning(source):
             self.report.warn(warning)
+        if options.is_dry_run:
+            for text in await bucket_losses(source, self._target):
+                self.report.warn(text)
         opposite = {"Enabled": "Suspended", "Suspended": "Enabled"}.get(source.versioning or "")
         if opposite and await self._target.has_setting("versioning", f">{opposite}<".encode()):
             self.report.warn(

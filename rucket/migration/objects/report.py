@@ -20,6 +20,7 @@ class Options:
     Attributes:
         rechecks: Whether to compare the tags and locks of the versions from earlier passes.
         accepts_missing: Whether permanent problems still allow the import to finish.
+        accepts_losses: Whether to copy versions that lose annotations, lock fields or their ETag.
         has_opaque_etags: Whether an ETag that looks like an MD5 digest may be something else.
         prefix: Limits the pass to the keys that start with it.
         is_current_only: Whether to copy only the current objects, as null versions.
@@ -32,10 +33,12 @@ class Options:
     finishes: bool = False
     rechecks: bool = False
     accepts_missing: bool = False
+    accepts_losses: bool = False
     allows_empty_source: bool = False
     changes_used_buckets: bool = False
     skips_tags: bool = False
     skips_locks: bool = False
+    skips_annotations: bool = False
     has_opaque_etags: bool = False
     prefix: str = ""
     is_current_only: bool = False

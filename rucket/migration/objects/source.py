@@ -46,6 +46,10 @@ class ChangedError(Exception):
     """The source does not return the version that it has listed."""
 
 
+class MismatchError(ChangedError):
+    """A response differs from the listing, possibly because the source has decompressed it."""
+
+
 class SourceBucket:
     """A bucket of the source. `SourceListing.inspect` sets its attributes.
 
@@ -72,32 +76,41 @@ class SourceBucket:
             query["versionId"] = version.version_id
         return f"{self.name}/{version.key}", query
 
-    async def open(self, version: Listed, span: range | None = None) -> StreamedResponse:
-        """Starts to read a version or a range of its bytes, without retries."""
-        size = str(version.size_bytes if span is None else len(span))
+    async def open(self, version: Listed, span: range, encoding: str) -> StreamedResponse:
+        """Starts to read a range of a version's bytes, without retries.
+
+        Args:
+            encoding: The content coding that the request accepts.
+        """
+        size = str(len(span))
         headers = {"x-amz-checksum-mode": "ENABLED"}
-        if span is not None and len(span) != version.size_bytes:
+        if len(span) != version.size_bytes:
             headers = {"range": f"bytes={span.start}-{span.stop - 1}"}
-        # Some stores decompress an object with a Content-Encoding unless the client accepts gzip.
-        for encoding in ("identity", "gzip"):
-            headers["accept-encoding"] = encoding
-            try:
-                response = await self.connection.open("GET", *self.locate(version), headers)
-            except RejectedError as error:
-                raise _read_error(error) from error
-            etag = bare_etag(response.headers.get("etag", version.etag))
-            if version.etag in (etag, "") and response.headers.get("content-length", size) == size:
-                return response
-            response.close()
-        raise ChangedError("the source returns another ETag or size than it has listed")
+        headers["accept-encoding"] = encoding
+        try:
+            response = await self.connection.open("GET", *self.locate(version), headers)
+        except RejectedError as error:
+            raise _read_error(error) from error
+        etag = bare_etag(response.headers.get("etag", version.etag))
+        if version.etag in (etag, "") and response.headers.get("content-length", size) == size:
+            return response
+        response.close()
+        raise MismatchError("the source returns another ETag or size than it has listed")
 
     async def read_attributes(
-        self, version: Listed, headers: Mapping[str, str] | None, stored: StoredVersion | None
+        self,
+        version: Listed,
+        headers: Mapping[str, str] | None,
+        stored: StoredVersion | None,
+        unknown_lock_fields: set[str] | None = None,
     ) -> UpdateVersion:
         """Returns a version's tags and locks. Values that are not read are taken from `stored`.
 
         S3 silently omits the headers that the caller may not read. A missing header therefore
         proves nothing, except for MinIO's tag count.
+
+        Args:
+            unknown_lock_fields: Receives the names of the lock fields that Rucket cannot keep.
         """
         tags, retention, hold = (
             (stored.tags, stored.retention, stored.legal_hold) if stored else ({}, None, None)
@@ -111,11 +124,20 @@ class SourceBucket:
                 tags = {each.get("Key", ""): each.get("Value", "") for each in entries}
         if self.has_locks is not False and not self._options.skips_locks:
             found = await self._subresource(version, "retention", "Retention", "--skip-locks")
-            retention = _parse_retention(fields_of(found)) if found else None
+            fields = fields_of(found) if found else {}
+            retention = _parse_retention(fields)
             found = await self._subresource(version, "legal-hold", "LegalHold", "--skip-locks")
-            hold = {"ON": True, "OFF": False}.get(
-                fields_of(found).get("Status", "") if found else ""
-            )
+            fields |= fields_of(found) if found else {}
+            hold = {"ON": True, "OFF": False}.get(fields.get("Status", ""))
+            unknown = fields.keys() - {"Mode", "RetainUntilDate", "Status"}
+            if hold is None and fields.get("Status"):
+                unknown.add("Status")
+            if fields.get("EventHold", "OFF") == "OFF":
+                unknown -= {"EventHold", "EventHoldDuration"}  # The date is final after a release.
+            else:
+                hold = True  # No other lock lasts until someone releases it.
+            if unknown_lock_fields is not None:
+                unknown_lock_fields |= unknown
         return UpdateVersion(version.key, version.version_id, tags, retention, hold)
 
     async def _subresource(
@@ -123,7 +145,8 @@ class SourceBucket:
     ) -> Element | None:
         """Returns None if the version has no such setting."""
         try:
-            document = await self.connection.document(*self.locate(version, **{name: ""}))
+            location = self.locate(version, **{name: ""})
+            document = await self.connection.document(*location, is_brief=True)
         except RejectedError as error:
             if name == "tagging" and error.is_unsupported:
                 self.supports_tags = False
@@ -157,7 +180,8 @@ class SourceBucket:
         sizes: dict[int, int] = {}
         headers = {"x-amz-object-attributes": "ObjectParts"}
         while len(sizes) < count:
-            page = await self.connection.document(*self.locate(version, attributes=""), headers)
+            location = self.locate(version, attributes="")
+            page = await self.connection.document(*location, headers, is_brief=True)
             parts = nested_fields(page, "ObjectParts", "Part")
             new = {int(each["PartNumber"]): int(each["Size"]) for each in parts}
             if new.keys() <= sizes.keys():
@@ -170,7 +194,7 @@ class SourceBucket:
         sizes, left_bytes = {}, version.size_bytes
         for number in range(1, count):
             location = self.locate(version, partNumber=str(number))
-            response = await self.connection.call("HEAD", *location)
+            response = await self.connection.call("HEAD", *location, is_brief=True)
             sizes[number] = int(response.headers["content-length"])
             left_bytes -= sizes[number]
             if left_bytes < 0 or (not left_bytes and response.status == HTTPStatus.OK):

@@ -17,6 +17,8 @@ from msgspec.structs import replace
 
 from rucket.migration.objects.connection import RejectedError, Stream, TransientError
 from rucket.migration.objects.listing import bare_etag
+from rucket.migration.objects.losses import LossChecks
+from rucket.migration.objects.source import MismatchError
 from rucket.migration.objects.workers import Slots, drain
 from rucket.model.checksums import ChecksumAlgorithm
 from rucket.model.imports import ChangeResult, PutVersion
@@ -40,6 +42,7 @@ BUFFERED_BYTES_MAX: Final = 256 * 1024
 PIECE_BYTES: Final = 32 * 1024 * 1024
 REQUEST_BYTES_MAX: Final = 5 * 1024**3
 _BUSY_STREAM_BYTES_MAX: Final = 256 * 1024 * 1024
+_IDENTITY: Final = "identity"
 _PIECES_MAX: Final = 10_000
 _THROTTLED_CHUNK_BYTES: Final = 16 * 1024
 _MD5_ETAG: Final = re.compile(r"[0-9a-fA-F]{32}(-[0-9]{1,5})?")
@@ -73,6 +76,15 @@ class Copy:
     losses: list[str] = field(default_factory=list)
 
 
+@dataclass(slots=True)
+class _Reading:
+    """The reads for one copy. Its headers and all of its pieces must have the same encoding."""
+
+    version: Listed
+    accepted_encoding: str
+    content_encoding: str | None = None
+
+
 class Transfers:
     """Moves data between two buckets, within the limits for concurrency and bandwidth."""
 
@@ -86,23 +98,46 @@ class Transfers:
         self._tasks = source.connection.tasks
         self._slots = Slots(self._tasks, options.concurrency)
         self._large_count = 0
+        self.checks = LossChecks(source, target, options)
 
-    async def probe(self, version: Listed) -> bool:
-        """Checks access to a version, its tags and its locks. Returns whether it is encrypted."""
+    async def probe(self, pair: Pair) -> Copy:
+        """Checks that a version can be copied, and finds its losses. It reads only one byte."""
+        version = pair.listed
         if version.is_delete_marker:
-            return False
-        headers = await self._read(version, range(min(1, version.size_bytes)), _headers_of)
-        await self._source.read_attributes(version, headers, None)
-        return "x-amz-server-side-encryption" in headers
+            return _delete_marker(pair)
+
+        async def inspect(reading: _Reading) -> Copy:
+            headers = await self._read(reading, range(min(1, version.size_bytes)), _headers_of)
+            return await self._inspect(pair, headers, trusts_etag=True)
+
+        return await _in_stored_encoding(version, inspect)
 
     async def copy(self, pair: Pair, *, trusts_etag: bool = True) -> Copy:
         """Stores a large version, or reads a small version for the caller to send in a batch."""
+        if pair.listed.is_delete_marker:
+            return _delete_marker(pair)
         is_large = pair.listed.size_bytes > PIECE_BYTES
         self._large_count += is_large
         try:
-            return await self._copy(pair, trusts_etag=trusts_etag)
+            return await _in_stored_encoding(
+                pair.listed, lambda reading: self._copy(pair, reading, trusts_etag=trusts_etag)
+            )
         finally:
             self._large_count -= is_large
+
+    async def _inspect(self, pair: Pair, headers: Mapping[str, str], *, trusts_etag: bool) -> Copy:
+        """Describes a version's copy, with the tags and locks."""
+        copy = _describe(pair, headers, trusts_etag=trusts_etag)
+        etag = await self.checks.etag_to_store(copy.put.etag, headers, copy.losses)
+        found = await self.checks.read_attributes(pair.listed, headers, None, copy.losses)
+        copy.put = replace(
+            copy.put,
+            etag=etag,
+            tags=found.tags,
+            retention=found.retention,
+            legal_hold=found.legal_hold,
+        )
+        return copy
 
     def _streamed_bytes_max(self, part_count: int) -> int:
         """One request costs less than a request per part, but cannot use idle connections."""
@@ -111,30 +146,19 @@ class Transfers:
         is_busy = 2 * self._large_count >= self._options.concurrency
         return _BUSY_STREAM_BYTES_MAX if is_busy else PIECE_BYTES
 
-    async def _copy(self, pair: Pair, *, trusts_etag: bool) -> Copy:
+    async def _copy(self, pair: Pair, reading: _Reading, *, trusts_etag: bool) -> Copy:
         version = pair.listed
-        if version.is_delete_marker:
-            identity = version.key, version.version_id, version.modified_ms, pair.order
-            return Copy(PutVersion(*identity, is_delete_marker=True))
         is_small = version.size_bytes <= BUFFERED_BYTES_MAX
         part_count = int(match[1]) if (match := _PART_COUNT.search(version.etag)) else 0
         parts = await self._source.read_parts(version, part_count) if part_count else ()
 
         async def start(response: StreamedResponse, chunks: AsyncIterator[bytes]) -> Copy:
-            copy = _describe(pair, response.headers, trusts_etag=trusts_etag)
-            if is_small:
-                copy.data = await _joined(response, chunks)
+            data = await _joined(response, chunks) if is_small else b""
             try:
-                found = await self._source.read_attributes(version, response.headers, None)
+                copy = await self._inspect(pair, response.headers, trusts_etag=trusts_etag)
             except TransientError as error:
                 raise _ExhaustedError from error
-            copy.put = replace(
-                copy.put,
-                parts=parts,
-                tags=found.tags,
-                retention=found.retention,
-                legal_hold=found.legal_hold,
-            )
+            copy.data, copy.put = data, replace(copy.put, parts=parts)
             if part_count and not parts:
                 _drop_parts(copy)
             size_bytes_max = self._streamed_bytes_max(len(parts))
@@ -142,16 +166,16 @@ class Transfers:
                 copy.result = await self._target.apply_streamed(copy.put, chunks)
             return copy
 
-        copy = await self._read(version, range(version.size_bytes), start)
+        copy = await self._read(reading, range(version.size_bytes), start)
         if not is_small and copy.result is None:
-            copy.result = await self._copy_pieces(version, copy)
+            copy.result = await self._copy_pieces(reading, copy)
         elif not _has_digest(copy.put):
             copy.was_reread = True
-            if copy.data != await self._read(version, range(version.size_bytes), _joined):
+            if copy.data != await self._read(reading, range(version.size_bytes), _joined):
                 copy.result = _mismatch("Two reads returned different data")
         return copy
 
-    async def _copy_pieces(self, version: Listed, copy: Copy) -> ChangeResult:
+    async def _copy_pieces(self, reading: _Reading, copy: Copy) -> ChangeResult:
         put, sizes = copy.put, [part.size_bytes for part in copy.put.parts]
         follows_parts = bool(sizes) and max(sizes) <= REQUEST_BYTES_MAX
         step = max(PIECE_BYTES, -(-put.size_bytes // _PIECES_MAX))
@@ -160,15 +184,11 @@ class Transfers:
         digests = [b""] * len(spans)
         if not (follows_parts and _has_digest(put)):
             copy.was_reread = True
-            digests, md5 = await self._hash(version, spans)
+            digests, md5 = await self._hash(reading, spans)
             if put.etag_is_md5 and not sizes and md5 != put.etag.lower():
                 return _mismatch(f"The data has the MD5 digest {md5}, but the ETag is {put.etag}")
         # Rucket cannot derive the ETag from pieces that it has encrypted with a KMS key.
-        hashes_parts = (
-            put.etag_is_md5
-            and not copy.was_reread
-            and await self._target.has_setting("encryption", b"aws:kms")
-        )
+        hashes_parts = put.etag_is_md5 and not copy.was_reread and await self.checks.uses_kms()
         part_digests = [b""] * len(spans)
         put = replace(put, upload_id=await self._target.create_upload(put))
         etags = [""] * len(spans)
@@ -185,7 +205,7 @@ class Transfers:
                 data = Stream(len(spans[index]), hashed(chunks) if hashes_parts else chunks)
                 return await self._target.upload_piece(put, index + 1, data, digests[index])
 
-            etags[index] = await self._read(version, spans[index], send)
+            etags[index] = await self._read(reading, spans[index], send)
 
         try:
             concurrency = min(len(spans), self._options.concurrency)
@@ -204,7 +224,7 @@ class Transfers:
             await self._target.abort_upload(put)
         return replace(result, is_verified=result.is_verified or hashes_parts)
 
-    async def _hash(self, version: Listed, spans: list[range]) -> tuple[list[bytes], str]:
+    async def _hash(self, reading: _Reading, spans: list[range]) -> tuple[list[bytes], str]:
         """Returns the MD5 digest of each span, and the hexadecimal digest of the whole version."""
         whole = hashlib.md5(usedforsecurity=False)
 
@@ -217,37 +237,58 @@ class Transfers:
             whole = extended
             return piece.digest()
 
-        digests = [await self._read(version, span, digest) for span in spans]
-        self._observer.advance(0, -version.size_bytes)
+        digests = [await self._read(reading, span, digest) for span in spans]
+        self._observer.advance(0, -reading.version.size_bytes)
         return digests, whole.hexdigest()
 
     async def _read(
         self,
-        version: Listed,
+        reading: _Reading,
         span: range,
         consume: Callable[[StreamedResponse, AsyncIterator[bytes]], Awaitable[T]],
     ) -> T:
         """Passes a range of a version to `consume`, and repeats both after a transient error."""
         # HTTP cannot request an empty range, which the last part of an upload can be.
-        requested = span or range(min(1, version.size_bytes))
+        requested = span or range(min(1, reading.version.size_bytes))
+        connection = self._source.connection
 
         async def attempt() -> T:
-            with closing(await self._source.open(version, requested)) as response:
-                return await consume(response, self._chunks(response, len(span)))
+            opened = await self._source.open(reading.version, requested, reading.accepted_encoding)
+            with closing(opened) as response:
+                encoding = response.headers.get("content-encoding", "")
+                if reading.content_encoding not in {None, encoding}:
+                    raise MismatchError("the source changes the version's Content-Encoding")
+                reading.content_encoding = encoding
+                return await consume(response, self._chunks(reading, response, len(span)))
 
         try:
             async with self._slots:
-                return await self._source.connection.retry(attempt)
+                return await connection.retry(attempt, is_brief=True)
         except _ExhaustedError as error:
             raise error.__cause__ or error from None
 
-    async def _chunks(self, response: StreamedResponse, left_bytes: int) -> AsyncIterator[bytes]:
-        read, throttle = self._source.connection.read, self._options.throttle
+    async def _chunks(
+        self, reading: _Reading, response: StreamedResponse, left_bytes: int
+    ) -> AsyncIterator[bytes]:
+        connection, throttle = self._source.connection, self._options.throttle
         while left_bytes:
-            chunk = await read(response)
-            left_bytes -= len(chunk)
-            if not chunk or left_bytes < 0 or (not left_bytes and await read(response)):
-                raise TransientError("the source sent another number of bytes than it has listed")
+            try:
+                chunk = await connection.read(response)
+                left_bytes -= len(chunk)
+                if (
+                    not chunk
+                    or left_bytes < 0
+                    or (not left_bytes and await connection.read(response))
+                ):
+                    text = "the source sent another number of bytes than it has listed"
+                    raise TransientError(text, connection.url)  # noqa: TRY301
+            except TransientError as error:
+                if (
+                    reading.accepted_encoding == _IDENTITY
+                    and "content-length" not in response.headers
+                ):
+                    raise MismatchError(str(error)) from error
+                raise
             step = len(chunk) if throttle is None else _THROTTLED_CHUNK_BYTES
             for start in range(0, len(chunk), step):
                 data = chunk[start : start + step]
@@ -259,6 +300,24 @@ class Transfers:
 
 class _ExhaustedError(Exception):
     """Carries the final error of an inner request past the retries of the outer request."""
+
+
+async def _in_stored_encoding(version: Listed, work: Callable[[_Reading], Awaitable[T]]) -> T:
+    """Runs `work` with the encoding in which the source returns the stored bytes.
+
+    Some servers decompress an object with a Content-Encoding unless the client accepts gzip, and
+    some proxies compress other objects if it does. The response need not reveal either change.
+    """
+    try:
+        return await work(_Reading(version, _IDENTITY))
+    except MismatchError:
+        return await work(_Reading(version, "gzip"))
+
+
+def _delete_marker(pair: Pair) -> Copy:
+    version = pair.listed
+    identity = version.key, version.version_id, version.modified_ms, pair.order
+    return Copy(PutVersion(*identity, is_delete_marker=True))
 
 
 async def _joined(_: StreamedResponse, chunks: AsyncIterator[bytes]) -> bytes:

@@ -184,6 +184,7 @@ class Stores:
         self.rucket = Setting()
         self.clock = self.rucket.node.clock
         self.after_request = lambda _: None
+        self.retry_s = 1
 
     async def _handle(self, method, target, headers, body):
         response = await self.rucket.nobody.request(method, target, body, headers)
@@ -193,7 +194,9 @@ class Stores:
     def job(self, **options):
         key = SigningCredentials(ROOT.access_key_id, ROOT.secret_access_key)
         connections = [
-            S3Connection(BufferedStreams(handle), key, _Tasks(self.clock), self.clock, url, 1)
+            S3Connection(
+                BufferedStreams(handle), key, _Tasks(self.clock), self.clock, url, self.retry_s
+            )
             for handle, url in ((self.source.handle, "http://old"), (self._handle, "http://new"))
         ]
         self.source.requests.clear()

@@ -213,8 +213,8 @@ async def test_a_dry_run_counts_the_differences_and_changes_nothing(stores):
         ("versionId", error(403, "InvalidObjectState"), "archived", True),
         ("versionId", error(400, "InvalidRequest", "Server Side Encryption"), "SSE-C", True),
         ("tagging", error(403, "AccessDenied"), "--skip-tags", True),
-        ("tagging", error(500, "InternalError"), "InternalError", False),
-        ("versionId", error(503, "SlowDown"), "SlowDown", False),
+        ("tagging", error(500, "InternalError"), "InternalError", True),
+        ("versionId", error(429, "SlowDown"), "SlowDown", False),
     ],
 )
 async def test_an_unreadable_version_is_named(stores, parameter, response, reason, is_acceptable):

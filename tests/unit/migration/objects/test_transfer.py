@@ -77,7 +77,7 @@ async def test_an_etag_that_only_resembles_md5_needs_encryption_or_consent(store
     for key in ("aws:kms", "AES256"):
         stores.source.put(key, etag="0" * 32, headers={"x-amz-server-side-encryption": key})
     stores.source.put("plain", etag="0" * 32)
-    report = await stores.run()
+    report = await stores.run(accepts_losses=True)
 
     assert ([each.key for each in report.problems], report.verified_by_rereading) == (["plain"], 2)
     assert any("stored unencrypted" in each for each in report.warnings)
@@ -91,3 +91,40 @@ async def test_the_bandwidth_limit_paces_the_copy(stores):
     await stores.run(concurrency=1, throttle=Throttle(stores.clock, SystemThreads(), 10).pause_s)
 
     assert stores.clock.now_ms - started_ms == 12_000
+
+
+def _transcode(stores, convert):
+    """`convert(accepts_gzip, is_range)` returns the chunked body that replaces a read, if any."""
+    handle = stores.source.handle
+
+    async def transcoding(method, target, headers, body):
+        response = await handle(method, target, headers, body)
+        if "/key?versionId" in target:
+            changed = convert(headers["accept-encoding"] == "gzip", "range" in headers)
+            return response if changed is None else (200, *changed)
+        return response
+
+    stores.source.handle = transcoding
+
+
+@pytest.mark.parametrize("size_bytes", [5, 30, 70])
+@pytest.mark.parametrize("etag", [{}, {"etag": "opaque"}])
+async def test_an_object_that_the_source_decompresses_is_copied_as_stored(stores, size_bytes, etag):
+    stores.source.put("key", bytes(size_bytes), headers={"content-encoding": "gzip"}, **etag)
+    _transcode(stores, lambda accepts_gzip, _: None if accepts_gzip else ({}, b"text" * 100))
+
+    assert (await stores.run(is_dry_run=True)).failed == 0
+    assert (await stores.run(finishes=True)).finished
+    assert await stores.history() == stores.source.history()
+    assert (await stores.request("GET", "/key")).headers["content-encoding"] == "gzip"
+
+
+async def test_an_encoding_that_a_proxy_adds_is_never_stored(stores):
+    stores.source.put("key", bytes(70))
+    responses = [({}, b""), ({}, b"cut"), ({"content-encoding": "gzip"}, b"compressed")]
+    _transcode(stores, lambda *_: responses.pop(0) if responses else None)
+    await stores.run()
+    await stores.run()
+
+    assert await stores.history() == stores.source.history()
+    assert "content-encoding" not in (await stores.request("GET", "/key")).headers

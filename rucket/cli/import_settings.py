@@ -18,6 +18,7 @@ from rucket.cli.admin.options import (
     print_json,
 )
 from rucket.cli.command_group import command_group
+from rucket.cli.import_comparison import COMPARE_EPILOG, COPY_EPILOG, compare_objects, copy_versions
 from rucket.cli.import_objects import EPILOG, abandon_import, import_objects, import_status
 from rucket.cli.import_output import printable
 from rucket.migration.archives import read_exports
@@ -29,7 +30,7 @@ app = command_group("import", "Import settings from MinIO, and objects from any 
 
 _EPILOG: Final = """The command needs the root user's credentials, like `rucket admin`. It never
 replaces or deletes anything, so you can run it again. The exit code is 1 if an item has the status
-conflict or failed.
+conflict or failed. Before you switch the applications, export again and run it with --compare.
 
 \b
   mc admin cluster iam export old
@@ -48,6 +49,14 @@ def import_settings(
     dry_run: Annotated[
         bool,
         typer.Option("--dry-run", help="Show what would be imported, without changing anything."),
+    ] = False,
+    compare: Annotated[
+        bool,
+        typer.Option(
+            "--compare",
+            help="Change nothing, and also list what Rucket has but the exports lack, such as a "
+            "revoked key. The exit code is 1 for any difference.",
+        ),
     ] = False,
     root_user: Annotated[
         str | None,
@@ -101,7 +110,9 @@ def import_settings(
     from rucket.migration.destination import Destination, RefusedError  # noqa: PLC0415
     from rucket.migration.identities import IdentityImport  # noqa: PLC0415
     from rucket.migration.losses import export_warnings  # noqa: PLC0415
+    from rucket.migration.surplus import Surplus  # noqa: PLC0415
 
+    dry_run |= compare
     identities, buckets = read_exports(archives)
     try:
         destination = Destination(connect(endpoint, config), SystemRandom(), is_dry_run=dry_run)
@@ -138,6 +149,15 @@ def import_settings(
             uses_server_defaults=server_defaults,
         ).run(buckets)
     warnings = export_warnings(identities, buckets)
+    surplus = Surplus(destination, report.items)
+    for item in (
+        *(surplus.identities() if identities else ()),
+        *(surplus.buckets() if buckets else ()),
+    ):
+        if compare:
+            report.add(item)
+        else:
+            warnings.append(printable(f"{item.kind} {item.name}: {item.notes[0]}"))
     counts = Counter(item.status for item in report.items)
     if output is Format.JSON:
         print_json(
@@ -150,15 +170,19 @@ def import_settings(
     else:
         for warning in warnings:
             typer.echo(f"\nWarning: {warning}")
-        totals = ", ".join(f"{_label(each, dry_run=dry_run)}: {counts[each]}" for each in Status)
+        shown = [each for each in Status if compare or each is not Status.SURPLUS]
+        totals = ", ".join(f"{_label(each, dry_run=dry_run)}: {counts[each]}" for each in shown)
         typer.echo(
             f"\n{totals}" + ("\nThis was a dry run. Nothing was changed." if dry_run else "")
         )
-    if counts[Status.CONFLICT] or counts[Status.FAILED]:
+    differs = compare and (counts[Status.CREATED] or counts[Status.SURPLUS])
+    if counts[Status.CONFLICT] or counts[Status.FAILED] or differs:
         raise typer.Exit(1)
 
 
 app.command("objects", epilog=EPILOG)(import_objects)
+app.command("compare", epilog=COMPARE_EPILOG)(compare_objects)
+app.command("copy", epilog=COPY_EPILOG)(copy_versions)
 app.command("status")(import_status)
 app.command("abandon")(abandon_import)
 

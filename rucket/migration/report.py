@@ -27,6 +27,8 @@ class Status(enum.StrEnum):
     """A different item with the same name already exists and was left unchanged."""
 
     FAILED = "failed"
+    SURPLUS = "surplus"
+    """Rucket has the item, but the export does not. Only a comparison reports this status."""
 
 
 @dataclass
@@ -87,12 +89,13 @@ class Report:
         except S3Error as error:
             item.status = Status.FAILED
             item.notes.append(f"Rucket does not accept this item: {error}")
-        self._add(item)
+        self.add(item)
 
     def skip(self, kind: str, name: str, reason: str) -> None:
         """Records an item that has no equivalent in Rucket."""
-        self._add(Item(kind, name, Status.SKIPPED, [reason]))
+        self.add(Item(kind, name, Status.SKIPPED, [reason]))
 
-    def _add(self, item: Item) -> None:
+    def add(self, item: Item) -> None:
+        """Records a finished item."""
         self.items.append(item)
         self._on_result(item)

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchBucket
-from rucket.model.feature_versions import ADMISSION_VERSION, IMPORTS_VERSION
+from rucket.model.feature_versions import ADMISSION_VERSION, ARRIVALS_VERSION, IMPORTS_VERSION
 from rucket.model.imported_ids import is_imported_from
-from rucket.model.imports import IMPORT, import_of, is_importing
+from rucket.model.imports import ADDITIONS, IMPORT, import_of, is_importing
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 IMPORT_UPLOAD: Final = b"import"
 """The `version_id` in the template of an upload that belongs to an import."""
+
+ADDITION_UPLOAD: Final = b"addition"
+"""Replaces `IMPORT_UPLOAD` after the import has ended, when the bucket accepts ordinary uploads."""
 
 IMPORT_RUNNING: Final = Rejected(
     InvalidBucketState.code,
@@ -63,6 +66,22 @@ def bucket_of_pass(
         return IMPORT_FINISHED if state.phase == "finished" else NO_IMPORT
     is_current = (state.pass_id, state.region) == (pass_id, importing_region(snapshot))
     return bucket if is_current else STALE_PASS
+
+
+def bucket_of_insertion(
+    snapshot: Snapshot, bucket_id: int, name: str, pass_id: str
+) -> BucketInfo | Rejected:
+    """Like `bucket_of_pass`, but also lets `ADDITIONS` insert versions after the import's end."""
+    bucket = find_bucket(snapshot, name)
+    if (
+        pass_id == ADDITIONS
+        and bucket is not None
+        and bucket.bucket_id == bucket_id
+        and import_of(bucket).phase in {"finished", "abandoned"}
+        and cluster_version(snapshot) >= ARRIVALS_VERSION
+    ):
+        return bucket
+    return bucket_of_pass(snapshot, bucket_id, name, pass_id)
 
 
 def importing_region(snapshot: Snapshot) -> str:

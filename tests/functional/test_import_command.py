@@ -7,6 +7,7 @@ import pytest
 from rucket.cli.main import main
 from tests.support.clients import client_of, code_of
 from tests.support.server import ROOT, RucketProcess
+from tests.unit.migration.exports import SECRET, iam_files, write_zip
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +52,44 @@ def test_a_bucket_is_closed_until_its_import_is_finished_or_abandoned(store, run
     assert code_of(s3.put_object, Bucket="other", Key="b") == "ok"
 
 
+def test_missing_versions_are_compared_previewed_and_copied_after_the_import(store, run, tmp_path):
+    s3, file = client_of(store), tmp_path / "missing.jsonl"
+    s3.create_bucket(Bucket="lake", ObjectLockEnabledForBucket=True)
+    ids = {key: s3.put_object(Bucket="lake", Key=key)["VersionId"] for key in ("a/1", "b", "c")}
+    assert "Estimated downtime" in run("objects URL lake:part --prefix a/")
+    run("objects URL lake:part --prefix a/ --finish --accept-partial")
+
+    output = run(f"compare URL lake:part --save {file}", 1)
+    assert "missing     part/b (version" in output
+    assert "deleted on purpose" in output
+    file.write_text(file.read_text().splitlines()[0])
+    assert "would copy: 1 " in run(f"copy URL lake:part --from {file}")
+    assert s3.list_objects_v2(Bucket="part")["KeyCount"] == 1
+    assert "copied: 1 " in run(f"copy URL lake:part --from {file} --apply")
+    assert s3.head_object(Bucket="part", Key="b")["VersionId"] == ids["b"]
+    run("copy URL lake:part --key c --apply")
+    assert "equal           3" in run("compare URL lake:part")
+    file.write_text("{")
+    assert "line 1" in run(f"copy URL lake:part --from {file}", 2)
+
+
+def test_a_comparison_of_settings_fails_for_a_key_that_was_revoked(run, tmp_path):
+    key = {
+        "parent": "admin",
+        "secretKey": SECRET,
+        "status": "on",
+        "expiration": "1970-01-01T00:00Z",
+    }
+    first = write_zip(tmp_path / "first.zip", iam_files(svcaccts={"revoked": key}))
+    second = write_zip(tmp_path / "second.zip", iam_files())
+    run(f"settings {first} --root-user admin --compare", 1)
+    run(f"settings {first} --root-user admin")
+    run(f"settings {first} --root-user admin --compare")
+
+    assert "surplus       service account revoked" in run(f"settings {second} --compare", 1)
+    assert "Warning: service account revoked" in run(f"settings {second}")
+
+
 @pytest.mark.parametrize(
     ("line", "exit_code", "message"),
     [
@@ -60,6 +99,13 @@ def test_a_bucket_is_closed_until_its_import_is_finished_or_abandoned(store, run
         ("objects URL photos", 2, "both the source and the destination"),
         ("objects URL --bandwidth-limit fast", 2, "such as 50MiB"),
         ("objects URL --accept-missing", 2, "requires --finish"),
+        ("objects URL one:two --finish --prefix a/", 2, "--accept-partial"),
+        ("objects URL one:two --accept-partial", 2, "requires --finish and --prefix"),
+        ("compare URL one:missing", 1, "has no bucket"),
+        ("compare URL one --save /missing/file", 1, "cannot write --save"),
+        ("copy URL one:two", 2, "Pass --key or --from"),
+        ("copy URL one:two --version-id 1", 2, "exactly one --key"),
+        ("copy URL one:two --from /missing/file", 2, "not a regular file"),
         ("objects URL missing:copy", 1, "NoSuchBucket"),
         ("abandon missing", 1, "has no bucket"),
     ],

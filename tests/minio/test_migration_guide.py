@@ -196,7 +196,7 @@ def _shapes(report):
 
 def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> None:
     blocks = [block for _, language, block in BLOCK.findall(_GUIDE) if language == "sh"]
-    _, export, dry_run, real_run, copy, final_copy, clean_up, _ = blocks
+    _, export, dry_run, real_run, copy, final_copy, compare, clean_up, _ = blocks
     (tmp_path / "minio").mkdir()
     config = {"server": {"workers": 1}}
     with (
@@ -262,6 +262,7 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
             assert found["Body"].read() == body
         for bucket in ("photos", "records"):
             assert history(new, bucket) == history(old, bucket)
+        assert "surplus: 0" in run(compare)
         assert "\ncreated: 0," in run(f"{clean_up}\n{export}\n{real_run}")
 
         assert new.get_object(Bucket="photos", Key="changed")["Body"].read() == b"changed later"
@@ -275,6 +276,15 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         assert len(new.get_bucket_lifecycle_configuration(Bucket="photos")["Rules"]) == 3
         lock = new.get_object_lock_configuration(Bucket="records")["ObjectLockConfiguration"]
         assert lock["Rule"]["DefaultRetention"] == {"Mode": "GOVERNANCE", "Days": 1}
+
+        mc("admin", "user", "svcacct", "rm", "m", "reader")
+        mc("anonymous", "set", "none", "m/records")
+        output = run(f"{compare.strip()} || test $? = 1")
+        assert "surplus: 2" in output
+        for command in re.findall(r"run `(mc .*)` with", output):
+            run(command.replace("ALIAS", "new"))
+        assert "surplus: 0" in run(compare)
+        assert "reader" not in {key for key, _ in _permissions(rucket.endpoint)}
 
 
 def test_the_guides_command_finds_the_objects_that_minio_hides(tmp_path, mc):

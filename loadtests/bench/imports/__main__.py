@@ -1,10 +1,11 @@
-"""Compare `rucket import objects` with rclone, and measure the command's peak memory.
+"""Compare `rucket import objects` with rclone, and measure its last pass and peak memory.
 
-The comparison copies from MinIO into one Rucket server, and needs --minio and --rclone.
+The comparisons copy from MinIO into one Rucket server, and need --minio and --rclone.
 """
 
 import argparse
 import io
+import json
 import os
 import subprocess
 import sys
@@ -31,14 +32,19 @@ from rucket_platform.reports.content import Cell, Verdict
 
 SMALL_BYTES, LARGE_BYTES = 4096, 64 * MIB
 MEMORY_MIB_MAX = 300
+LAST_PASS_RATIO_MAX = 3
+FOLDER_COUNT = 1000
+"""The objects per folder for the last pass, of which one folder is written after the first pass."""
+
 POLL_S = 0.02
 
 
 class Usage(NamedTuple):
-    """The elapsed time of a command, including its startup, and its peak resident memory."""
+    """The elapsed time of a command, including its startup, its peak memory and its output."""
 
     seconds: float
     peak_mib: float
+    output: str
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -48,6 +54,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_count("--concurrency", 16, "parallel transfers of both programs")
     parser.add_count("--small", 5000, "number of 4 KiB objects")
     parser.add_count("--large", 16, "number of 64 MiB objects")
+    parser.add_count("--listed", 200_000, "number of objects for the last pass with --no-recheck")
     parser.add_argument(
         "--versions",
         type=positive_int,
@@ -65,7 +72,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         require_free_space(
             folder, (2 * options.rounds + 1) * options.large * LARGE_BYTES, "--large"
         )
-        parts.append(_speed(options, folder))
+        parts += [_speed(options, folder), _downtime(options, folder)]
     elif options.minio or options.rclone or not options.versions:
         raise EndpointError("the comparison needs both --minio and --rclone")
     if options.versions:
@@ -121,6 +128,47 @@ def _round(
         if name == "Import":
             usages["Last pass"] = _run([*command, "--finish"], environment)
     return usages
+
+
+def _downtime(options: argparse.Namespace, folder: Path) -> Result:
+    """Times the last pass against one plain listing of the source."""
+    (folder := folder / "downtime").mkdir()
+    with Minio(folder, program=options.minio) as minio, Rucket(folder) as rucket:
+        source, new = minio.store, rucket.endpoint
+        environment, url = _environment(source.endpoint, new), source.endpoint.url
+        late_count = max(1, options.listed // FOLDER_COUNT)
+        early_count = options.listed - late_count
+        for start in range(0, early_count, FOLDER_COUNT):
+            source.seed(f"early-{start:09}", min(FOLDER_COUNT, early_count - start), 1)
+        commands = [
+            _import_command(options, url, f"{source.bucket}:copy-{number}", new)
+            for number in range(options.rounds)
+        ]
+        estimates = [_estimate_s(_run([*each, "-f", "json"], environment)) for each in commands]
+        source.seed("late", late_count, 1)
+        size = [str(options.rclone), "size", f"old:{source.bucket}", "--config=/dev/null"]
+        rounds = [
+            (_run(size, environment), _run([*each, "--finish", "--no-recheck"], environment))
+            for each in commands
+        ]
+    ratio = median(last.seconds / listing.seconds for listing, last in rounds)
+    row: dict[str, Cell] = {
+        "Objects": options.listed,
+        "rclone size s": median(listing.seconds for listing, _ in rounds),
+        "Last pass s": median(last.seconds for _, last in rounds),
+        "Estimate s": median(estimates),
+        "Time ÷ rclone": ratio,
+    }
+    verdict = Verdict(
+        ratio <= LAST_PASS_RATIO_MAX,
+        f"The last pass must take at most {LAST_PASS_RATIO_MAX} times as long as rclone size.",
+    )
+    return Result("Downtime", [table_of("Last pass with --no-recheck", [row])], verdict)
+
+
+def _estimate_s(first_pass: Usage) -> float:
+    document = json.loads(first_pass.output[first_pass.output.index("{") :])
+    return float(document["buckets"][0]["downtime_without_recheck_s"])
 
 
 def _memory(options: argparse.Namespace, folder: Path) -> Result:
@@ -180,10 +228,11 @@ def _run(command: Sequence[str], environment: Mapping[str, str]) -> Usage:
                 time.sleep(POLL_S)
         finally:
             process.kill()
+        seconds = time.monotonic() - started_s
+        output.seek(0)
         if process.returncode:
-            output.seek(0)
             raise EndpointError(f"{command[0]} failed:\n{output.read(2000)}")
-    return Usage(time.monotonic() - started_s, peak_kib / 1024)
+        return Usage(seconds, peak_kib / 1024, output.read())
 
 
 if __name__ == "__main__":

@@ -46,7 +46,9 @@ async def _respond(request: web.BaseRequest) -> web.Response:
         return web.Response(status=501)
     count = int(request.path.rpartition("-")[2])
     start = int(query.get("version-id-marker", count)) + 1 if "key-marker" in query else 0
-    end, shared = min(start + PAGE_SIZE, count), count // 2
+    end, shared = min(start + min(PAGE_SIZE, int(query["max-keys"])), count), count // 2
+    if not query.get("prefix", "photos/").endswith("/"):  # A probe finds only the folder.
+        end = start = count
     entries = "".join(
         f"<Version><Key>photos/{min(n, shared):032}</Key><VersionId>{n:036}</VersionId>"
         f"<IsLatest>{str(n <= shared).lower()}</IsLatest><ETag>{ETAG}</ETag>"

@@ -91,7 +91,7 @@ SECTIONS = (
         "import",
         "loadtests.bench.imports",
         "",
-        "--rounds 1 --small 50 --large 1 --versions 100",
+        "--rounds 1 --small 50 --large 1 --listed 100 --versions 100",
         ("minio", "rclone"),
     ),
     Section(

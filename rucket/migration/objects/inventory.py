@@ -19,7 +19,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.imports import OPAQUE_ETAG_SUFFIX, StoredVersion
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rucket.migration.objects.listing import Listed
 
@@ -32,6 +32,8 @@ _SCHEMA: Final = """
 PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -16384;
 CREATE TABLE stored (key, id, is_imported, entry, PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE absent (entry);
+CREATE TABLE selected (key, id, PRIMARY KEY (key, id)) WITHOUT ROWID;
+CREATE TABLE deselected (key PRIMARY KEY, id) WITHOUT ROWID;
 BEGIN;
 """
 
@@ -52,6 +54,15 @@ AND NOT EXISTS (SELECT 1 FROM listed WHERE key = stored.key AND id = stored.id)
 """
 _NOT_IMPORTED: Final = """
 SELECT entry, key IN (SELECT key FROM listed) FROM stored WHERE NOT is_imported
+"""
+_ANY_ID: Final = "*"
+_IS_SELECTED: Final = """
+SELECT 1 FROM selected WHERE key = ?1 AND id IN (?2, ?3)
+AND NOT EXISTS (SELECT 1 FROM deselected WHERE key = ?1 AND id = ?2)
+"""
+_UNMATCHED: Final = """
+SELECT key, id FROM selected WHERE NOT EXISTS
+(SELECT 1 FROM listed WHERE key = selected.key AND (id = selected.id OR selected.id = ?))
 """
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -125,15 +136,29 @@ class Inventory:
                 break
         return key
 
-    def imported(self) -> Iterator[StoredVersion]:
-        """Yields all imported versions."""
-        rows = self._rows("SELECT entry FROM stored WHERE is_imported")
-        return (_decode_stored(entry) for (entry,) in rows)
-
-    def newest_stored(self, key: str) -> StoredVersion | None:
-        """Returns the current version or delete marker of a key in Rucket."""
+    def newest_order(self, key: str) -> int | None:
+        """Returns the order of a key's current version or delete marker in Rucket."""
         rows = self._rows("SELECT entry FROM stored WHERE key = ?", key)
-        return max((_decode_stored(entry) for (entry,) in rows), key=_order_of, default=None)
+        return max((_decode_stored(entry).order for (entry,) in rows), default=None)
+
+    def select(self, names: Iterable[tuple[str, str | None]]) -> None:
+        """Selects versions by key and ID. An ID of None selects all versions of the key."""
+        rows = ((key, _ANY_ID if version_id is None else version_id) for key, version_id in names)
+        self._database.executemany("INSERT OR IGNORE INTO selected VALUES (?, ?)", rows)
+
+    def deselect(self, version: Listed) -> None:
+        """Excludes one version of a key from the selection."""
+        query = "INSERT OR REPLACE INTO deselected VALUES (?, ?)"
+        self._database.execute(query, (version.key, version.version_id))
+
+    def is_selected(self, version: Listed) -> bool:
+        """Returns whether `select` has included a version."""
+        return any(self._rows(_IS_SELECTED, version.key, version.version_id, _ANY_ID))
+
+    def unmatched_selection(self) -> Iterator[tuple[str, str | None]]:
+        """Yields the selected names that the source has not listed."""
+        rows = self._rows(_UNMATCHED, _ANY_ID)
+        return ((key, None if name == _ANY_ID else name) for key, name in rows)
 
     def not_imported(self) -> Iterator[tuple[StoredVersion, bool]]:
         """Yields each version from another writer, and whether the source also has its key."""
@@ -167,10 +192,6 @@ def open_inventory() -> Iterator[Inventory]:
             f"cannot store the listings in a temporary file: {error}. Set TMPDIR to a writable "
             "directory with 1 GB of free space per million versions"
         ) from error
-
-
-def _order_of(stored: StoredVersion) -> int:
-    return stored.order
 
 
 def _keeps_date(stored: StoredVersion) -> bool:

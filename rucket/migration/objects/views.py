@@ -213,6 +213,10 @@ class Views:
         """Yields the keys and reasons that were passed to `add_unsettled`."""
         return iter(self._database.execute("SELECT key, reason FROM unsettled"))
 
+    def is_unsettled(self, key: str) -> bool:
+        """Returns whether a key was passed to `add_unsettled`."""
+        return any(self._database.execute("SELECT 1 FROM unsettled WHERE key = ?", (key,)))
+
     def add_folder(self, name: str) -> None:
         """Records a folder in which a page has ended."""
         self._database.execute("INSERT OR IGNORE INTO folders VALUES (?)", (name,))

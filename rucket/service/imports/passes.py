@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from rucket.model.errors import InvalidBucketState, NoSuchUpload, NoSuchVersion
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.imported_ids import imported_id, modified_ms, origin_of
-from rucket.model.imports import import_of
+from rucket.model.imports import ADDITIONS, PutVersion, import_of
 from rucket.model.records import Content, ObjectMetadata
 from rucket.model.version_ids import NULL_VERSION_ID
 from rucket.service.commits import committed, new_commit_id
@@ -19,7 +19,7 @@ from rucket.service.index_prefetch import read_index
 from rucket.service.s3.ingest import commit_new_blobs, discard
 from rucket.service.s3.multipart import UploadName, abort_upload, parse_upload_id
 from rucket.state.commands import ChangeImportedVersion, ImportTerms, MergeVersion, ObjectChanges
-from rucket.state.import_access import bucket_of_pass, ownership_refusal
+from rucket.state.import_access import bucket_of_insertion, importing_region, ownership_refusal
 from rucket.state.object_lock import NO_RETENTION
 from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Conflicted, Rejected
@@ -27,7 +27,7 @@ from rucket.state.placement import placement_group
 from rucket.state.rules.import_rules import find_by_id, null_floor_hlc
 
 if TYPE_CHECKING:
-    from rucket.model.imports import Change, PutVersion, RemoveVersion, UpdateVersion
+    from rucket.model.imports import Change, RemoveVersion, UpdateVersion
     from rucket.model.records import BucketInfo, Record
     from rucket.service.context import ServiceContext
 
@@ -40,11 +40,13 @@ class ImportPass:
         self.bucket = bucket
         self._pass_id = pass_id
         self._state = import_of(bucket)
+        if pass_id == ADDITIONS:  # The store may have joined other regions since the import.
+            self._state = replace(self._state, region=context.index.read(importing_region))
 
     def check_current(self) -> None:
         """Raises InvalidBucketState if the pass has ended. `apply` repeats this check."""
         identity = self.bucket.bucket_id, self.bucket.name, self._pass_id
-        found = self.context.index.read(lambda snapshot: bucket_of_pass(snapshot, *identity))
+        found = self.context.index.read(lambda snapshot: bucket_of_insertion(snapshot, *identity))
         if isinstance(found, Rejected):
             committed(found)
 
@@ -104,6 +106,8 @@ class ImportPass:
         old = await self._find(change)
         if old is None:
             raise NoSuchVersion(Key=change.key)
+        if self._pass_id == ADDITIONS and isinstance(change, PutVersion):
+            return False  # A repeated addition keeps the tags and locks that clients have set.
         is_held = bool(change.legal_hold)
         keeps_hold = is_held == old.legal_hold and (change.legal_hold is None or old.had_legal_hold)
         keeps_retention = change.retention == old.retention

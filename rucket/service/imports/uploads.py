@@ -9,13 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidPart
+from rucket.model.imports import is_importing
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.multipart import pending_upload
 from rucket.state.commands import AbortMultipartUpload
-from rucket.state.import_access import IMPORT_UPLOAD
+from rucket.state.import_access import ADDITION_UPLOAD, IMPORT_UPLOAD
 from rucket.state.rows import (
     CONTENT,
     PART,
@@ -39,7 +40,8 @@ _ROWS_PER_READ: Final = 500
 
 def upload_template(bucket: BucketInfo, storage_class: str) -> ObjectMetadata:
     """Returns the template that marks an upload as belonging to an import."""
-    return ObjectMetadata(IMPORT_UPLOAD, 0, 0, "", bucket.owner_id, storage_class=storage_class)
+    mark = IMPORT_UPLOAD if is_importing(bucket) else ADDITION_UPLOAD
+    return ObjectMetadata(mark, 0, 0, "", bucket.owner_id, storage_class=storage_class)
 
 
 async def find_pieces(
@@ -52,7 +54,7 @@ async def find_pieces(
         InvalidPart: A piece is missing or has another ETag.
     """
     template = (await read_index(context, partial(pending_upload, name=name))).template
-    if template.version_id != IMPORT_UPLOAD or not etags:
+    if template.version_id not in {IMPORT_UPLOAD, ADDITION_UPLOAD} or not etags:
         raise InvalidPart("The upload must belong to the import, and must have at least one piece.")
     pieces: list[Part] = []
     extents: list[Extent] = []

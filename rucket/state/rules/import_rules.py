@@ -12,25 +12,26 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from rucket.model.errors import InvalidBucketState, NoSuchUpload
+from rucket.model.errors import InvalidBucketState, NoSuchUpload, PreconditionFailed
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.imported_ids import IMPORTED
-from rucket.model.imports import IMPORT, ImportState, import_of
+from rucket.model.imports import ADDITIONS, IMPORT, ImportState, import_of
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.model.version_ids import version_id_of
-from rucket.state.causality import with_change_timestamps
+from rucket.state.causality import is_newer, with_change_timestamps
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbortMultipartUpload, ChangeObject, PutBucketConfiguration
 from rucket.state.import_access import (
     IMPORT_FINISHED,
     NO_IMPORT,
+    bucket_of_insertion,
     bucket_of_pass,
     importing_region,
     ownership_refusal,
 )
 from rucket.state.object_lock import lock_clock_ms
-from rucket.state.object_versions import find_version, insert_version, name_of
+from rucket.state.object_versions import find_version, insert_version, name_of, newest_version
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, quota_refusal
 from rucket.state.references import acquire, may_be_referenced
@@ -63,6 +64,10 @@ _IN_THE_FUTURE = Rejected(
     InvalidBucketState.code,
     "The version's order is in the server's future, so it would hide later writes. Check the "
     "clocks and run another pass.",
+)
+_WOULD_DISPLACE = Rejected(
+    PreconditionFailed.code,
+    "The import has ended, so it cannot replace a version or displace the key's current version.",
 )
 
 
@@ -121,7 +126,7 @@ def find_by_id(snapshot: Snapshot, bucket: BucketInfo, key: str, text: str) -> V
 
 def null_floor_hlc(snapshot: Snapshot, bucket: BucketInfo, key: str) -> int:
     """Returns the timestamp that a new null version must exceed to win in other regions."""
-    if not import_of(bucket).region:
+    if not importing_region(snapshot):
         return 0
     old = find_version(snapshot, bucket.bucket_id, key, NULL_VERSION)
     tombstone = find_tombstone(snapshot, bucket.name, key)
@@ -134,12 +139,18 @@ def import_version(
     """Inserts a version in its order, and removes the imported version that had its ID."""
     terms, key, new = command.imported, command.key, command.metadata
     assert terms is not None, "the command belongs to an import"
-    bucket = bucket_of_pass(transaction, command.bucket_id, command.bucket_name, terms.pass_id)
+    bucket = bucket_of_insertion(transaction, command.bucket_id, command.bucket_name, terms.pass_id)
     if isinstance(bucket, Rejected):
         return bucket
     old = find_by_id(transaction, bucket, key, version_id_of(new))
     if (None if old is None else name_of(old[0])) != terms.replaced:
         return Conflicted()
+    if terms.pass_id == ADDITIONS:
+        newest = newest_version(
+            transaction, bucket.bucket_id, key, _statistics(transaction, bucket)
+        )
+        if old is not None or (newest is not None and is_newer(new, newest[0])):
+            return _WOULD_DISPLACE
     mirror = Mirror(lock_clock_ms(hlc, terms.asked_at_ms), import_of(bucket).started_ms)
     if old is not None and (
         locked := ownership_refusal(bucket, key, old[0])

@@ -1,0 +1,104 @@
+"""A finished import can be compared with its source, and can receive selected versions."""
+
+import pytest
+
+from rucket.migration.objects.comparison import BucketComparison
+
+
+async def _finish_without(stores, *omitted):
+    """Imports as a release with a paging fault did."""
+    source, everything = stores.source, stores.source.versions
+    source.versions = [each for each in everything if each not in omitted]
+    assert (await stores.run(finishes=True)).finished
+    source.versions = everything
+    stores.clock.now_ms += 5000
+
+
+async def _compare(stores):
+    job = stores.job(is_dry_run=True)
+    return await BucketComparison(job, "data", "data", lambda _: None).compare()
+
+
+async def _copy(stores, *selection, **options):
+    shown = []
+    comparison = BucketComparison(stores.job(**options), "data", "data", shown.append)
+    report = await comparison.copy(selection)
+    assert report.error == ""
+    return [each.version_id for each in shown], [each.version_id for each in report.problems]
+
+
+async def test_a_comparison_names_each_difference_and_changes_nothing(stores):
+    source = stores.source
+    source.is_versioned = False
+    *_, omitted, deleted_later = (source.put(k) for k in ("kept", "changed", "omitted", "later"))
+    await _finish_without(stores, omitted)
+    source.versions.remove(deleted_later)
+    await stores.request("PUT", "/changed", b"new")
+    before, targets = await stores.history(), []
+    stores.after_request = targets.append
+    report = await _compare(stores)
+
+    assert [(each.key, each.status) for each in report.differences] == [
+        ("changed", "different"),
+        ("omitted", "missing"),
+    ]
+    assert (report.equal, report.only_in_rucket, report.error) == (1, 1, "")
+    assert not any("changes" in each for each in targets)
+    assert await stores.history() == before
+
+
+@pytest.mark.parametrize("size_bytes", [5, 30, 70])
+async def test_a_whole_key_is_added_with_its_ids_and_order(stores, size_bytes):
+    source = stores.source
+    source.put("kept")
+    omitted = [source.put("a", body) for body in (bytes(size_bytes), None, b"2" * size_bytes)]
+    await _finish_without(stores, *omitted)
+    before = await stores.history()
+
+    preview = await _copy(stores, ("a", None), is_dry_run=True)
+    assert await stores.history() == before
+    assert await _copy(stores, ("a", None)) == preview == (["v4", "v2", "v3"], [])
+    assert await stores.history() == source.history()
+    assert (await _compare(stores)).equal == 4
+    assert await _copy(stores, ("a", None)) == ([], [])
+
+
+async def test_only_the_selected_versions_are_added(stores):
+    versions = [stores.source.put(key) for key in ("a", "a", "a", "ab")]
+    await _finish_without(stores, *versions[:2], versions[3])
+
+    assert await _copy(stores, ("a", "v1"), ("a", "wrong")) == (["v1"], ["wrong"])
+    assert [name for _, name, _ in await stores.history()] == ["v3", "v1"]
+
+
+@pytest.mark.parametrize(("method", "status"), [("PUT", 200), ("DELETE", 404)])
+async def test_an_added_version_stays_behind_a_later_write(stores, method, status):
+    stores.source.put("kept")
+    await _finish_without(stores, stores.source.put("a", b"old"))
+    await stores.request(method, "/a", b"new" if method == "PUT" else b"")
+
+    assert await _copy(stores, ("a", None)) == (["v2"], [])
+    current = await stores.request("GET", "/a")
+    assert (current.status, current.body == b"old") == (status, False)
+    assert (await stores.request("GET", "/a?versionId=v2")).body == b"old"
+
+
+@pytest.mark.parametrize("is_dry_run", [False, True])
+async def test_a_version_that_would_change_the_current_object_is_refused(stores, is_dry_run):
+    source = stores.source
+    source.put("a", b"imported")
+    omitted = [source.put("a", b"newer"), source.put("deleted"), source.put("deleted", None)]
+    await _finish_without(stores, *omitted)
+    before = await stores.history()
+
+    result = await _copy(stores, ("a", None), ("deleted", "v3"), is_dry_run=is_dry_run)
+    assert result == ([], ["v2", "v3"])
+    assert await stores.history() == before
+
+
+async def test_a_running_import_accepts_no_selected_versions(stores):
+    stores.source.put("a")
+    await stores.run()
+    comparison = BucketComparison(stores.job(), "data", "data", lambda _: None)
+
+    assert "rucket import objects" in (await comparison.copy([("a", None)])).error

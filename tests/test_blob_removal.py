@@ -62,6 +62,8 @@ _EXCEPTIONS = {
     "disk/temporary_files.py": {"list_and_clean", "link", "close", "_create_locked"},
     # Relocation maps are replaced atomically.
     "store/blobs/packed/relocation_maps.py": {"save"},
+    # A summary holds no blob bytes.
+    "store/blobs/summaries/summary_files.py": {"discard"},
     # These delete from a backup, never from a node's devices.
     "backup/node_backup.py": {"copy_blob", "_remove_others"},
     "store/backups/directory_target.py": {"remove"},

@@ -127,13 +127,15 @@ class PackedSettings(Section):
             packing.
         segment_size_bytes: size of a segment, if the device has enough free space.
         compaction_dead_ratio_min: fraction of deleted data at which a segment is compacted.
-        compaction_max_bytes_per_s: maximum read and write rate of compaction.
+        compaction_max_bytes_per_s: maximum read and write rate of compaction, for all devices
+            together. 0 compacts all devices at the same time, each at 32 MiB/s or for half of the
+            time, whichever is faster.
     """
 
     blob_size_bytes_max: int = Field(default=1024 * 1024 + 4096, ge=0, le=8 * 1024 * 1024)
     segment_size_bytes: int = Field(default=64 * 1024 * 1024, ge=1024 * 1024, le=1024**3)
     compaction_dead_ratio_min: float = Field(default=0.4, gt=0, le=1)
-    compaction_max_bytes_per_s: int = Field(default=32 * 1024 * 1024, ge=64 * 1024, le=1 << 40)
+    compaction_max_bytes_per_s: RateOrAutomatic = Field(default=0, ge=0, le=1 << 40)
 
 
 class GarbageSettings(Section):

@@ -41,13 +41,14 @@ from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
 from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
+from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
 from rucket.store.blobs.rescue import DeviceRescue
 from rucket.store.sync_strategy import ALWAYS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rucket.config.storage import StorageSettings
     from rucket.model.errors import OperatingError
@@ -161,11 +162,14 @@ def open_device(
     deferred_sync: DeferredSync | None = None,
     is_placed_locally: Callable[[bytes], bool] | None = None,
     host: Host = SYSTEM_HOST,
+    *,
+    device_count: int = 1,
+    lists_from_summaries: bool = False,
 ) -> DeviceBlobs:
     """Builds a device's blob store without any I/O.
 
     In a cluster, `is_placed_locally` is used to choose IDs that place new blobs on this node (see
-    `generate_token`).
+    `generate_token`). The memory for relocation maps is divided by `device_count`.
     """
     disk, random = host.open_disk(), host.random
     settings = packed or PackedSettings()
@@ -176,6 +180,8 @@ def open_device(
         number,
         settings.segment_size_bytes,
         deferred_sync,
+        map_cache_size_bytes=CACHE_SIZE_BYTES_DEFAULT // device_count,
+        lists_from_summaries=lists_from_summaries,
     )
     files = FileBlobs(disk, path, number, random, deferred_sync, is_placed_locally)
     return DeviceBlobs(files, segments, settings.blob_size_bytes_max, deferred_sync)
@@ -218,6 +224,13 @@ class NodeDevices:
             for number, blobs in self.by_number.items()
             if blobs.deferred_sync is not None
         }
+
+    def verify_summaries(self) -> Iterator[int]:
+        """See `Summaries.verify`. The iterator blocks, and skips the devices that have failed."""
+        for number, blobs in self.by_number.items():
+            if not any(self.flags.has(number, flag) for flag in DeviceFlag):
+                with suppress(DeviceError):
+                    yield from blobs.verify_summaries()
 
     def is_forgotten(self, blob_id: BlobId) -> bool:
         """Whether a missing blob may have been on a device that an operator has declared lost."""
@@ -346,6 +359,7 @@ def open_node_devices(
     cluster_version: Callable[[], int] = lambda: 0,
     host: Host = SYSTEM_HOST,
     opens_fragments: bool = False,
+    reads_all_headers: bool = False,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
 
@@ -357,6 +371,8 @@ def open_node_devices(
             count as missing and are fetched from peers. Otherwise they are lost.
         cluster_version: see `NodeBlobs`. Only a process that stores replicas needs it.
         opens_fragments: see `NodeBlobs`. `has_peers` implies this option.
+        reads_all_headers: whether listings ignore summaries. They always do so in read-only use
+            and on a draining device.
 
     Raises:
         CorruptionError, UnknownFormatError: the device registry cannot be read.
@@ -370,6 +386,8 @@ def open_node_devices(
     flags = DeviceFlags(disk, directory.devices.flags, is_read_only=storage is None)
     unsynced = None if sync.is_always else UnsyncedMetrics()
     registry = read_registry(disk, directory.devices)
+    uses_summaries = storage is not None and not reads_all_headers
+    device_count = sum(known.use is not DeviceUse.REMOVED for known in registry)
     for known in registry:
         if known.use is DeviceUse.REMOVED:
             continue
@@ -378,7 +396,14 @@ def open_node_devices(
             None if unsynced is None else _build_deferred_sync(sync, flags, known, unsynced, host)
         )
         blobs = by_number[known.number] = open_device(
-            known.number, known.path, packed, deferred_sync, is_placed_locally, host
+            known.number,
+            known.path,
+            packed,
+            deferred_sync,
+            is_placed_locally,
+            host,
+            device_count=device_count,
+            lists_from_summaries=uses_summaries and known.accepts_blobs,
         )
         is_default = known.path == directory.devices.default_device
         root = directory.root if is_default else known.path

@@ -56,7 +56,7 @@ from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from rucket.jobs.blob_scrubbing import BlobsToScrub
     from rucket.model.names import BlobId
@@ -181,6 +181,8 @@ class ScrubPorts:
         scans_rows: Returns whether a new cycle includes the rows. Another node may verify them.
         report_losses: Durably records unreadable blobs, so that they are fetched from another
             region if necessary. None if there is no other region.
+        verify_summaries: Starts a check of the segments' summaries, which precedes each cycle. The
+            iterator blocks, and yields the cost of each step in bytes.
     """
 
     index: IndexReader
@@ -200,6 +202,7 @@ class ScrubPorts:
     device_of: Callable[[BlobId], int] | None = None
     scans_rows: Callable[[], bool] = lambda: True
     report_losses: Callable[[Sequence[BlobId]], Awaitable[None]] | None = None
+    verify_summaries: Callable[[], Iterator[int]] | None = None
 
 
 class Scrubber:
@@ -211,6 +214,7 @@ class Scrubber:
         self._cursor: ScrubCursor | None = None
         self._saved_at_s = 0.0
         self._search_count = 0
+        self._summary_check: Iterator[int] | None = None
         self._page: ParallelPage | None = None
         self._rate = ScrubRate(pace, ports.index, ports.tasks, ports.clock)
         self._last_duration_s = 0.0
@@ -324,6 +328,10 @@ class Scrubber:
         """Verifies the next batch of rows or blobs, and reports the state of the index to the
         `IndexRepairer`. This call blocks.
         """
+        if self._summary_check is not None:
+            if cost_bytes := next(self._summary_check, 0):
+                return ScrubStepResult(cursor, cost_bytes=cost_bytes)
+            self._summary_check = None
         is_in_rows = cursor.stage is ScrubStage.ROWS
         is_at_start = is_in_rows and cursor.table == min(Table) and not cursor.position
         if is_at_start and not self._ports.scans_rows():
@@ -398,6 +406,8 @@ class Scrubber:
 
     def _new_cycle(self, last_completed_ms: int) -> ScrubCursor:
         self._search_count = 0
+        verify_summaries = self._ports.verify_summaries
+        self._summary_check = None if verify_summaries is None else verify_summaries()
         started_ms = self._ports.clock.wall_ms()
         return ScrubCursor(started_ms, table=int(min(Table)), last_completed_ms=last_completed_ms)
 

@@ -61,4 +61,5 @@ MOVES_VERSION: Final = 7  # A version that was moved between buckets names its s
 RECREATION_VERSION: Final = 7  # A recreated bucket inherits no settings from the deleted bucket.
 REFETCH_VERSION: Final = 7  # Lost object data is fetched from another region.
 RESTRICTIONS_VERSION: Final = 7  # Restrictions overtake object data between regions.
+SUMMARIES_VERSION: Final = 7  # Segments and mirrors have summaries.
 TRANSFERS_VERSION: Final = 7  # A region receives medium objects whole, and pieces of any size.

@@ -49,6 +49,7 @@ from rucket.store.blobs.blob_file_format import (
     encode_tail,
 )
 from rucket.store.blobs.packed import relocation_map_format, segment_format
+from rucket.store.blobs.summaries import summary_format
 from rucket.store.checkpoints import checkpoint_format
 from rucket.store.log_cursors import LOG_CURSOR
 from rucket.store.wal import frame as wal_frame
@@ -273,6 +274,19 @@ def check_moved_map(data: bytes) -> None:
         )
 
 
+def check_summary(data: bytes) -> None:
+    """The records of a segment, with the golden sample's checksum or with a matching one."""
+    file_id, start = bytes(range(6)), summary_format.table_offset_bytes(12288)
+    crc = crc32c(data[start:-4], crc32c(file_id + data[: summary_format.MTIME_OFFSET_BYTES]))
+    for candidate in (data, data[:-4] + crc.to_bytes(4, "little")):
+        with suppress(*_REFUSALS):
+            summary = summary_format.Summary(candidate, file_id, "summary")
+            for offset_bytes in summary.possibly_deleted():
+                summary.mark_deleted(offset_bytes)
+                assert summary.find(offset_bytes) is None
+            assert summary.live_records() or not summary.live_bytes
+
+
 def check_hello(data: bytes) -> None:
     """The first message of a connection."""
     with suppress(ConnectionLostError, UnknownFormatError):
@@ -420,6 +434,7 @@ STORED_FORMATS = [
     Decoder("packed-segment-header", check_packed_segment_header, (_PACKED_SEGMENT[:24],)),
     Decoder("packed-record", check_packed_record, (_PACKED_SEGMENT[4096:8192],)),
     Decoder("moved-map", check_moved_map, _golden("moved-map*")),
+    Decoder("summary", check_summary, _golden("summary.*")),
     Decoder("hello", check_hello, (commit_protocol.encode_hello(),)),
     Decoder("member-hello", check_member_hello, (encode_member_hello(),)),
     Decoder("message", check_message, _MESSAGES),

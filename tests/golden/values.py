@@ -171,6 +171,7 @@ from rucket.store.blobs.packed.segment_format import (
     encode_segment_header,
 )
 from rucket.store.blobs.packed.segment_format import SegmentHeader as PackedSegmentHeader
+from rucket.store.blobs.summaries.summary_format import ScannedRecord, encode_head, encode_table
 from rucket.store.checkpoints.checkpoint_format import (
     CheckpointHeader,
     TableRow,
@@ -368,6 +369,10 @@ def golden_bytes() -> dict[str, bytes]:
         "wal-segment.v1": header.encode() + frame,
         "packed-segment.v1": _packed_segment(),
         "moved-map.v1": encode_relocation_map(PACKED_SEGMENT_ID, MOVED_PLACES),
+        "summary.v1": encode_head(12288, 1_790_000_000_000)
+        + encode_table(
+            PACKED_SEGMENT_ID, 12288, [ScannedRecord(4096, RecordHeader(ID, 5000, 131072, 7, (1,)))]
+        ),
         "blob-tail.v1": encode_tail(ID, 300_000, [1, 2, 0xFFFFFFFF]),
         "imported-id.v1": imported_id(ID, origin_of("source", "key"), 1_790_000_000_000, "v1"),
         "row-object.v1": rows.OBJECT.encode(METADATA),

@@ -221,6 +221,7 @@ class Node:
             lambda segment_id: referenced_blobs(self.index, packed_id_prefix(0, segment_id)),
             _DEAD_RATIO_MIN,
             _Unobserved(),
+            may_summarize=lambda: True,
         )
 
     def _blobs(self, disk: Disk, clock: Clock, layout: Layout, name: str) -> DeviceBlobs:
@@ -242,6 +243,7 @@ class Node:
             0,
             layout.packed_segment_size_bytes,
             late,
+            lists_from_summaries=True,
         )
         files = FileBlobs(disk, BLOB_DIRECTORY, 0, random, late)
         return DeviceBlobs(files, packed, layout.packed_size_bytes_max, late)

@@ -50,12 +50,16 @@ def _start(machine: SimulatedMachine, skips: Skips) -> DeviceBlobs:
     disk = SyncWatcher(machine.device.attach(process), decide)
     random = SimulatedRandom(machine.scheduler, "mirrors")
     ports = WriterPorts(disk, random, SimulatedThreads(process))
-    packed = PackedBlobs(ports, machine.clock, f"{_DEVICE}/packed", 0)
+    packed = PackedBlobs(ports, machine.clock, f"{_DEVICE}/packed", 0, lists_from_summaries=True)
     return DeviceBlobs(FileBlobs(disk, _DEVICE, 0, random), packed)
 
 
 def _compact(device: DeviceBlobs) -> None:
-    list(MirrorCompactor(device.mirrors, device.packed.clock, lambda _: iter(())).run_pass())
+    list(
+        MirrorCompactor(
+            device.mirrors, device.packed.clock, lambda _: iter(()), may_summarize=lambda: True
+        ).run_pass()
+    )
 
 
 def _reported(device: DeviceBlobs, label: str) -> set[BlobId]:

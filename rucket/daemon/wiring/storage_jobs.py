@@ -25,8 +25,10 @@ from rucket.jobs.garbage import GarbageCollector, garbage_job
 from rucket.jobs.key_rotation import rotation_job
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.master_key_watch import MasterKeyWatch
+from rucket.jobs.parallel_compaction import ParallelCompaction
 from rucket.jobs.scrub_findings import FindingKind
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.model.feature_versions import SUMMARIES_VERSION
 from rucket.model.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
 from rucket.observe.job_metrics import (
@@ -46,7 +48,7 @@ from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from rucket.cluster.members import Members
     from rucket.config.settings import Settings
@@ -131,7 +133,11 @@ def build_scrubber(
 
     directory, index = resources.directory, resources.open_index()
     devices = open_node_devices(
-        directory, settings.storage, has_peers=settings.cluster.is_enabled, host=resources.host
+        directory,
+        settings.storage,
+        has_peers=settings.cluster.is_enabled,
+        host=resources.host,
+        reads_all_headers=True,
     )
     has_regions = bool(context.settings.other_regions)
     has_several_devices = len(devices.by_number) > 1
@@ -165,6 +171,7 @@ def build_scrubber(
         else 0.0,
         index_repair=index_repair,
         scans_rows=scans_rows,
+        verify_summaries=devices.verify_summaries,
         report_losses=context.singleton(SuspectQueue).record if has_regions else None,
     )
     scrub, views = settings.storage.scrub, DeviceWatch(directory.root, resources.disk)
@@ -199,15 +206,29 @@ def build_compactions(
     """Builds the jobs that free space: compaction and, if any device is draining, the drain job."""
     devices, index = ports.devices, ports.resources.open_index()
     metrics = PackedMetrics()
+    clock, index_lock = ports.context.clock, ports.resources.threads.lock()
+    allows_summaries = False
+
+    def may_summarize() -> bool:
+        nonlocal allows_summaries
+        if not allows_summaries:
+            format_version = ports.resources.directory.read_identity().format_version
+            allows_summaries = format_version >= SUMMARIES_VERSION
+        return allows_summaries
+
+    def referenced(prefix: bytes) -> Iterator[bytes]:
+        with index_lock:  # The compactors of all devices share the connection.
+            return iter(list(referenced_blobs(index, prefix)))
 
     def compactor(number: int, blobs: DeviceBlobs) -> DeviceCompaction:
         compactor = Compactor(
             blobs.packed,
-            ports.context.clock,
-            lambda segment_id: referenced_blobs(index, packed_id_prefix(number, segment_id)),
+            clock,
+            lambda segment_id: referenced(packed_id_prefix(number, segment_id)),
             settings.storage.packed.compaction_dead_ratio_min,
             metrics.for_device(number),
-            MirrorCompactor(blobs.mirrors, ports.context.clock, partial(referenced_blobs, index)),
+            MirrorCompactor(blobs.mirrors, clock, referenced, may_summarize=may_summarize),
+            may_summarize,
         )
         return DeviceCompaction(compactor, devices.flags, number)
 
@@ -217,15 +238,14 @@ def build_compactions(
         for number, blobs in devices.by_number.items()
         if number not in draining
     ]
-    bytes_per_s_max = settings.storage.packed.compaction_max_bytes_per_s
-    compaction = PacedCompaction(
-        ports.context.tasks,
-        compactors,
-        bytes_per_s_max,
-        throttle=throttle,
-        clock=ports.context.clock,
-    )
-    jobs = [compaction.job(JobName.COMPACTION)]
+    tasks = ports.context.tasks
+    if bytes_per_s_max := settings.storage.packed.compaction_max_bytes_per_s:
+        paced = PacedCompaction(tasks, compactors, bytes_per_s_max, throttle=throttle, clock=clock)
+        jobs = [paced.job(JobName.COMPACTION)]
+    else:
+        if len(compactors) > 1:
+            tasks = ports.resources.create_tasks(len(compactors))
+        jobs = [ParallelCompaction(tasks, clock, compactors, throttle).job()]
     if devices.draining:
         jobs.append(_build_drain(settings, ports, throttle, governor))
     return jobs

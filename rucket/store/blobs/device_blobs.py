@@ -19,6 +19,7 @@ from rucket.model.errors import CorruptionError, DeviceError
 from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.listing import Pager, merge_groups, merge_walks
+from rucket.store.blobs.mirrors.mirror_format import segment_id_of
 from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 
@@ -55,7 +56,11 @@ class DeviceBlobs(DeviceBlobStore):
         self.files = files
         self.packed = packed
         self.mirrors = MirroredBlobs(
-            packed.disk, packed.threads, packed.clock, packed.directory.root
+            packed.disk,
+            packed.threads,
+            packed.clock,
+            packed.directory.root,
+            lists_from_summaries=packed.lists_from_summaries,
         )
         self._packed_size_bytes_max = packed_size_bytes_max
         self._pager = Pager(self.walk_ids)
@@ -166,6 +171,18 @@ class DeviceBlobs(DeviceBlobStore):
         """See `AdoptingBlobs.list_groups`."""
         stores = (self.files, self.packed, self.mirrors)
         return merge_groups(each.list_groups(groups) for each in stores)
+
+    def list_segment(self, prefix: bytes) -> list[BlobId]:
+        """See `AdoptingBlobs.list_segment`."""
+        listed = self.mirrors.list_mirror(prefix)
+        if prefix[1] == self.packed.device_number:
+            listed += self.packed.blobs_originating_in(segment_id_of(prefix))
+        return [blob_id for blob_id, _ in listed]
+
+    def verify_summaries(self) -> Iterator[int]:
+        """See `Summaries.verify`."""
+        yield from self.packed.summaries.verify()
+        yield from self.mirrors.summaries.verify()
 
 
 def write_replicas(disk: Disk, files: FileBlobs, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:

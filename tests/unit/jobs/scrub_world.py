@@ -97,6 +97,7 @@ class ScrubWorld:
         self.world = World(seed)
         self._is_member = is_member
         self.scans_rows = True
+        self.verify_summaries = None
         self.cursors = Cursors()
         self.shelf = Shelf(self.world)
         self.watcher = Watcher()
@@ -120,6 +121,7 @@ class ScrubWorld:
             replace=self.replaced.append if self._is_member else None,
             start_fraction=self._first_share,
             scans_rows=lambda: self.scans_rows,
+            verify_summaries=self.verify_summaries,
             held=HeldBlobs(self.world.index, self._list_ids) if self._is_member else None,
         )
         return Scrubber(ports, ScrubPace(CYCLE_S, BYTES_PER_S_MAX))

@@ -2,7 +2,9 @@
 
 No data is copied, so this also works on a full disk.
 
-A pass scans each mirror that has changed since the previous pass:
+A pass visits each mirror that has changed since the previous pass. If the mirror has a valid
+summary (`rucket.store.blobs.summaries`) that accounts for all allocated space, the pass reads only
+the records that were deleted. Otherwise, it scans the mirror:
 
 - A deleted record becomes a hole. Its tombstone is synced first, because a power failure could
   otherwise leave a sealed record without its data.
@@ -33,6 +35,8 @@ from rucket.store.blobs.mirrors.mirror_records import (
     read_record,
     walk_mirror,
 )
+from rucket.store.blobs.read_ahead import ReadAheadFile
+from rucket.store.blobs.summaries.summary_format import ScannedRecord
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
@@ -58,12 +62,14 @@ class MirrorUsage:
         scanned_mtime_ms: The mtime at the last scan. The mirror is skipped until its mtime changes.
             None if the mirror must be scanned again.
         is_sparse: Whether the gaps between the records have been checked for allocated zeros.
+        is_summarized: Whether the mirror had a summary after the last visit.
     """
 
     live_bytes: int = 0
     dead_bytes: int = 0
     scanned_mtime_ms: int | None = None
     is_sparse: bool = False
+    is_summarized: bool = False
 
 
 class MirrorCompactor:
@@ -72,6 +78,7 @@ class MirrorCompactor:
     Args:
         referenced_blobs: Returns the referenced blob IDs that start with a prefix.
         is_on_other_device: Returns whether another device has a blob.
+        may_summarize: Returns whether the data directory's format allows summaries.
 
     Attributes:
         usage: The space usage of each mirror that remained after the last pass, by ID prefix.
@@ -83,7 +90,11 @@ class MirrorCompactor:
         clock: Clock,
         referenced_blobs: Callable[[bytes], Iterator[bytes]],
         is_on_other_device: Callable[[BlobId], bool] = lambda _: False,
+        may_summarize: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._may_summarize = may_summarize
+        self._is_summarizing = False
+        self._summaries = blobs.summaries
         self._disk = blobs.disk
         self._directory = blobs.directory
         self._clock = clock
@@ -100,11 +111,12 @@ class MirrorCompactor:
         """Compacts all mirrors. Yields each step's cost in bytes, and returns the bytes freed."""
         usage: dict[bytes, MirrorUsage] = {}
         self._freed_bytes = 0
+        reusable = self._reusable_usage()
         for prefix in self._directory.prefixes():
             path = self._directory.segment_path(prefix)
             try:
                 modified_ms = self._disk.modified_ms(path)
-                known = self.usage.get(prefix)
+                known = reusable.get(prefix)
                 if known is not None and known.scanned_mtime_ms == modified_ms:
                     usage[prefix] = known
                     continue
@@ -112,11 +124,66 @@ class MirrorCompactor:
             except FileNotFoundError:
                 continue
             with closing(file):
-                found = yield from self._compact(file, prefix, path, modified_ms)
+                found = yield from self._compact_summarized(file, prefix, path, modified_ms)
+                if found is None:
+                    found = yield from self._compact(file, prefix, path, modified_ms)
             if found is not None:
                 usage[prefix] = found
         self.usage = usage
+        if self._is_summarizing:
+            self._summaries.discard_others({key for key, it in usage.items() if it.is_summarized})
         return self._freed_bytes
+
+    def _reusable_usage(self) -> dict[bytes, MirrorUsage]:
+        """Returns the previous pass's results, except for mirrors that need a new summary."""
+        was_summarizing, self._is_summarizing = self._is_summarizing, self._may_summarize()
+        if self._is_summarizing != was_summarizing:
+            return {}
+        summarized = self._summaries.file_ids() if self._is_summarizing else set()
+        return {
+            prefix: usage
+            for prefix, usage in self.usage.items()
+            if not usage.is_summarized or prefix in summarized
+        }
+
+    def _compact_summarized(
+        self, file: File, prefix: bytes, path: str, modified_ms: int
+    ) -> Generator[int, None, MirrorUsage | None]:
+        """Frees the deleted records that a summary names. Returns None if a scan is needed."""
+        is_mtime_stable = self._clock.wall_ms() - modified_ms > _MTIME_STABLE_AFTER_MS
+        summary = self._summaries.load(prefix) if self._is_summarizing else None
+        if summary is None:
+            return None
+        yield _OPEN_COST_BYTES
+        usage = MirrorUsage(summary.live_bytes, is_sparse=True, is_summarized=True)
+        runs: list[list[MirrorRecord]] = []
+        headers = BadSectorTolerantFile(ReadAheadFile(file), path)
+        for offset_bytes in summary.newly_deleted:
+            record = read_record(headers, prefix, offset_bytes, path)
+            if record is not None and record.header is not None and record.is_deleted:
+                _add_to_runs(runs, record)
+            yield _HEADER_COST_BYTES
+        yield from self._settle_runs(file, prefix, path, runs, usage)
+        # This finds a replica that was added in the same instant as a deletion.
+        if not usage.live_bytes or _allocated_bytes(file) != usage.live_bytes:
+            return None
+        if is_mtime_stable and not runs:
+            usage.scanned_mtime_ms = modified_ms
+        return usage
+
+    def _settle_runs(
+        self,
+        file: File,
+        prefix: bytes,
+        path: str,
+        runs: list[list[MirrorRecord]],
+        usage: MirrorUsage,
+    ) -> Iterator[int]:
+        if any(run[0].is_deleted for run in runs):
+            file.sync_data()
+        for run in runs:
+            self._seal_or_free(file, prefix, path, run, usage)
+            yield _HEADER_COST_BYTES * len(run)
 
     def _compact(
         self, file: File, prefix: bytes, path: str, modified_ms: int
@@ -128,7 +195,9 @@ class MirrorCompactor:
         gaps: list[tuple[int, int]] = []
         gap_start = RECORD_ALIGNMENT_BYTES
         yield _OPEN_COST_BYTES
-        scanned = BadSectorTolerantFile(file, path)
+        live: list[ScannedRecord] = []
+        has_begun = self._is_summarizing and self._summaries.begin(prefix, file)
+        scanned = BadSectorTolerantFile(ReadAheadFile(file), path)
         for record in walk_mirror(scanned, prefix, path):
             yield _HEADER_COST_BYTES
             if record.header is None:
@@ -138,15 +207,11 @@ class MirrorCompactor:
             gap_start = _end_of(record)
             if record.state == SEALED and not record.is_deleted:
                 usage.live_bytes += record.header.record_size_bytes
-            elif runs and _extends_run(runs[-1], record):
-                runs[-1].append(record)
+                live.append(ScannedRecord(record.offset_bytes, record.header))
             else:
-                runs.append([record])
-        if any(run[0].is_deleted for run in runs):
-            file.sync_data()
-        for run in runs:
-            self._seal_or_free(file, prefix, path, run, usage)
-            yield _HEADER_COST_BYTES * len(run)
+                _add_to_runs(runs, record)
+        sealed_bytes = usage.live_bytes
+        yield from self._settle_runs(file, prefix, path, runs, usage)
         usage.is_sparse = True
         if not (scanned.bad_count or self.usage.get(prefix, MirrorUsage()).is_sparse):
             for gap in (*gaps, (gap_start, MIRROR_SIZE_BYTES_MAX)):
@@ -155,8 +220,10 @@ class MirrorCompactor:
         may_be_empty = not (usage.live_bytes or scanned.bad_count)
         if may_be_empty and self._remove_if_empty(file, prefix, path):
             return None
-        used = file.data_ranges(RECORD_ALIGNMENT_BYTES, MIRROR_SIZE_BYTES_MAX)
-        usage.dead_bytes = max(0, sum(end - start for start, end in used) - usage.live_bytes)
+        allocated_bytes = _allocated_bytes(file)
+        usage.dead_bytes = max(0, allocated_bytes - usage.live_bytes)
+        if has_begun and allocated_bytes == sealed_bytes and not scanned.bad_count:
+            usage.is_summarized = self._summaries.finish(prefix, file, live)
         if is_mtime_stable and usage.live_bytes and usage.is_sparse and not runs:
             usage.scanned_mtime_ms = modified_ms
         return usage
@@ -192,8 +259,12 @@ class MirrorCompactor:
                 file.sync_data()
                 file.write_at(start + STATE_OFFSET_BYTES, [SEALED])
                 usage.live_bytes += end - start
-            elif removal.free_mirror_records(file, start, end):
+                return
+            before_ms = self._disk.modified_ms(path)
+            if removal.free_mirror_records(file, start, end):
                 self._freed_bytes += end - start
+                offsets = [each.offset_bytes for each in run]
+                self._summaries.record_freed(prefix, offsets, before_ms)
         finally:
             file.unlock_range(start, end)
 
@@ -224,6 +295,18 @@ class MirrorCompactor:
 def _end_of(record: MirrorRecord) -> int:
     assert record.header is not None
     return record.offset_bytes + record.header.record_size_bytes
+
+
+def _allocated_bytes(file: File) -> int:
+    used = file.data_ranges(RECORD_ALIGNMENT_BYTES, MIRROR_SIZE_BYTES_MAX)
+    return sum(end - start for start, end in used)
+
+
+def _add_to_runs(runs: list[list[MirrorRecord]], record: MirrorRecord) -> None:
+    if runs and _extends_run(runs[-1], record):
+        runs[-1].append(record)
+    else:
+        runs.append([record])
 
 
 def _extends_run(run: list[MirrorRecord], record: MirrorRecord) -> bool:

@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
+from typing_extensions import override
+
 from rucket.model.errors import CorruptionError
+from rucket.model.names import BlobId
+from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES
-from rucket.store.blobs.mirrors.mirror_format import decode_mirror_record
+from rucket.store.blobs.mirrors.mirror_format import SEALED, decode_mirror_record
 from rucket.store.blobs.packed.segment_format import SEGMENT_HEADER_SIZE_BYTES
+from rucket.store.blobs.read_ahead import ReadAheadFile
+from rucket.store.blobs.summaries.summary_files import SummarizedFiles
 from rucket.store.blobs.verified_blocks import VerifiedBlocks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.ports.disk import File
+    from rucket.ports.disk import Disk, File
     from rucket.store.blobs.bad_sectors import RecordFile
+    from rucket.store.blobs.listing import ListedBlob
+    from rucket.store.blobs.mirrors.directory import MirrorDirectory
     from rucket.store.blobs.mirrors.mirror_format import MirrorRecord
     from rucket.store.blobs.packed.segment_format import RecordHeader
 
@@ -69,3 +78,36 @@ def is_intact(file: File, record: MirrorRecord) -> bool:
     except CorruptionError:
         return False
     return True
+
+
+class MirrorRecords(SummarizedFiles):
+    """Implements `SummarizedFiles` for mirrors."""
+
+    def __init__(self, disk: Disk, directory: MirrorDirectory) -> None:
+        self._disk = disk
+        self._directory = directory
+
+    @override
+    def path_of(self, prefix: bytes, /) -> str:
+        return self._directory.segment_path(prefix)
+
+    @override
+    def is_live(self, file: RecordFile, prefix: bytes, offset_bytes: int, /) -> bool:
+        record = read_record(file, prefix, offset_bytes, "")
+        if record is None or record.header is None:
+            return False
+        return record.state == SEALED and not record.is_deleted
+
+    @override
+    def scan(self, prefix: bytes, /) -> dict[int, ListedBlob]:
+        path = self.path_of(prefix)
+        with suppress(FileNotFoundError), closing(self._disk.open(path)) as file:
+            headers = BadSectorTolerantFile(ReadAheadFile(file), path)
+            return {
+                record.offset_bytes: (BlobId(record.header.blob_id), record.header.written_ms)
+                for record in walk_mirror(headers, prefix, path)
+                if record.header is not None
+                and not record.is_deleted
+                and (record.state == SEALED or is_intact(file, record))
+            }
+        return {}

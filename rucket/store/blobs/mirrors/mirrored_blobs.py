@@ -16,8 +16,6 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
-from rucket.model.names import BlobId
-from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
@@ -33,6 +31,7 @@ from rucket.store.blobs.mirrors.mirror_format import (
     segment_id_of,
 )
 from rucket.store.blobs.mirrors.mirror_records import (
+    MirrorRecords,
     blocks_of,
     is_intact,
     read_record,
@@ -47,10 +46,12 @@ from rucket.store.blobs.packed.segment_format import (
     TOMBSTONE_OFFSET_BYTES,
     record_size_bytes,
 )
+from rucket.store.blobs.summaries.summary_files import Summaries
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rucket.model.names import BlobId
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer, Disk
     from rucket.ports.threads import Threads
@@ -66,11 +67,25 @@ class MirroredBlobs:
     """Stores replicas of packed blobs in the mirror files below a root directory.
 
     All methods block, and accept only the IDs of packed blobs.
+
+    Args:
+        lists_from_summaries: Whether listings use summaries. Otherwise, they read every header.
     """
 
-    def __init__(self, disk: Disk, threads: Threads, clock: Clock, root: str) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        threads: Threads,
+        clock: Clock,
+        root: str,
+        *,
+        lists_from_summaries: bool = False,
+    ) -> None:
         self.disk = disk
         self.directory = MirrorDirectory(disk, root)
+        records = MirrorRecords(disk, self.directory)
+        self.summaries = Summaries(disk, root, records, PREFIX_SIZE_BYTES)
+        self._live_records = self.summaries.live_records if lists_from_summaries else records.scan
         self._writable_mirrors = OpenMirrors(disk, self.directory, threads)
         self._files = SegmentFiles(disk, self.directory, threads)
         self.writer = MirrorWriter(self._writable_mirrors, clock)
@@ -140,8 +155,12 @@ class MirroredBlobs:
         path = self.directory.segment_path(prefix)
         with suppress(FileNotFoundError), closing(self.disk.open(path, writable=True)) as file:
             record = read_record(file, prefix, offset_bytes, path)
-            if record is not None and not record.is_deleted:
+            if record is None or record.is_deleted:
+                self.summaries.record_repeated_deletion(prefix, offset_bytes)
+            else:
+                before_ms = self.disk.modified_ms(path)
                 file.write_at(offset_bytes + TOMBSTONE_OFFSET_BYTES, [TOMBSTONE])
+                self.summaries.record_deletion(prefix, offset_bytes, before_ms)
             if is_synced:
                 file.sync_data()
 
@@ -150,7 +169,7 @@ class MirroredBlobs:
         start = after or b""
         for prefix in self.directory.prefixes():
             if prefix >= start[:PREFIX_SIZE_BYTES]:
-                yield from (listed for listed in self._list_mirror(prefix) if listed[0] > start)
+                yield from (listed for listed in self.list_mirror(prefix) if listed[0] > start)
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
         """Yields the blob IDs in each given placement group."""
@@ -161,23 +180,12 @@ class MirroredBlobs:
             yield [
                 each
                 for mirror_prefix in prefixes.get(group, ())
-                for each, _ in self._list_mirror(mirror_prefix)
+                for each, _ in self.list_mirror(mirror_prefix)
             ]
 
-    def _list_mirror(self, prefix: bytes) -> list[ListedBlob]:
-        path = self.directory.segment_path(prefix)
-        try:
-            file = self.disk.open(path)
-        except FileNotFoundError:
-            return []
-        with closing(file):
-            return [
-                (BlobId(record.header.blob_id), record.header.written_ms)
-                for record in walk_mirror(BadSectorTolerantFile(file, path), prefix, path)
-                if record.header is not None
-                and not record.is_deleted
-                and (record.state == SEALED or is_intact(file, record))
-            ]
+    def list_mirror(self, prefix: bytes) -> list[ListedBlob]:
+        """Returns the replicas in a mirror, in ID order. The mirror may be missing."""
+        return list(self._live_records(prefix).values())
 
     def salvage(self, blob_id: BlobId) -> bytes:
         """See `PackedBlobs.salvage`."""

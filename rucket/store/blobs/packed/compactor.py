@@ -1,7 +1,8 @@
 """Compaction reclaims the space of deleted blobs by moving live records out of a segment.
 
-Each pass checks some relocation maps, scans all segments and rebuilds lost maps. It then compacts
-each segment that has enough dead space:
+Each pass checks some relocation maps, measures the segments that have changed and rebuilds lost
+maps. A segment is scanned only if it has no valid summary (`rucket.store.blobs.summaries`). The
+pass then compacts each segment that has enough dead space, without relying on its summary:
 
 1. Lock the segment and classify its records.
 2. Copy the live records, verifying each block.
@@ -34,19 +35,21 @@ from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_id
-from rucket.store.blobs.packed.relocation_map_format import RecordLocation
+from rucket.store.blobs.packed.relocation_map_format import EMPTY_MAP, RecordLocation
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_format import decode_segment_header, encode_record_header
 from rucket.store.blobs.packed.segment_walk import read_record_header
 from rucket.store.blobs.passes import PassRunner
+from rucket.store.blobs.read_ahead import ReadAheadFile
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Mapping
+    from collections.abc import Callable, Generator, Iterator
 
     from rucket.observe.device_metrics import DevicePackedMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.disk import File
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
+    from rucket.store.blobs.packed.relocation_map_format import RelocationMap
     from rucket.store.blobs.packed.segment_contents import ReadableRecord
     from rucket.store.blobs.packed.segment_writer import Reservation
 
@@ -59,7 +62,9 @@ if TYPE_CHECKING:
 _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
 _MAP_COST_BYTES: Final = 64 * 1024
+_SUMMARY_COST_BYTES: Final = 64 * 1024
 _MAPS_PER_PASS: Final = 64
+_MAP_CHECK_INTERVAL_S: Final = 60 * 60.0
 _MTIME_STABLE_AFTER_MS: Final = 2000
 """Once a segment's mtime is this old, any new write is guaranteed to change it."""
 
@@ -68,12 +73,19 @@ _logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class _SegmentScan:
-    """The cached result of scanning a segment."""
+    """The cached result of measuring a segment.
+
+    Attributes:
+        is_summarized: Whether the segment had a summary afterwards.
+        has_only_live: Whether every record without a tombstone is live.
+    """
 
     modified_ms: int
     scanned_ms: int
     size_bytes: int
     live_bytes: int
+    is_summarized: bool
+    has_only_live: bool
     is_skipped: bool = False
 
     @property
@@ -102,6 +114,7 @@ class Compactor:
         referenced_blobs: Looks up the referenced blobs in the index.
         dead_ratio_min: Fraction of dead space, from 0 to 1, at which a segment is compacted.
         mirrors: Compacts the mirrors of the same device at the start of each pass.
+        may_summarize: Returns whether the data directory's format allows summaries.
     """
 
     def __init__(
@@ -112,7 +125,11 @@ class Compactor:
         dead_ratio_min: float,
         observer: DevicePackedMetrics,
         mirrors: MirrorPass | None = None,
+        may_summarize: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._may_summarize = may_summarize
+        self._is_summarizing = False
+        self._summaries = blobs.summaries
         self._mirrors = mirrors
         self._blobs = blobs
         self._disk = blobs.disk
@@ -129,6 +146,7 @@ class Compactor:
         self._damaged_maps: set[bytes] = set()
         self._map_ids: set[bytes] = set()
         self._last_checked_map = b""
+        self._checked_maps: dict[bytes, tuple[int, float]] = {}
         self._passes = PassRunner(self._pass)
 
     def step(self) -> int:
@@ -149,7 +167,7 @@ class Compactor:
         if self._mirrors is not None and (freed_bytes := (yield from self._mirrors.run_pass())):
             self._observer.compacted(0, freed_bytes)
         yield from self._check_maps()
-        cached = {} if self._damaged_maps else self._scans
+        cached = self._reusable_scans()
         self._scans = {}
         if self._relocated_counts is None:
             self._relocated_counts = yield from self._count_relocated()
@@ -159,7 +177,21 @@ class Compactor:
         self._update_metrics()
         for segment_id in self._candidates():
             yield from self._compact(segment_id)
+        if self._is_summarizing:
+            self._summaries.discard_others(self._scans)
         self._update_metrics()
+
+    def _reusable_scans(self) -> dict[bytes, _SegmentScan]:
+        """Returns the previous pass's results, except for segments that need a new summary."""
+        was_summarizing, self._is_summarizing = self._is_summarizing, self._may_summarize()
+        if self._damaged_maps or self._is_summarizing != was_summarizing:
+            return {}
+        summarized = self._summaries.file_ids() if self._is_summarizing else set()
+        return {
+            segment_id: scan
+            for segment_id, scan in self._scans.items()
+            if not scan.is_summarized or segment_id in summarized
+        }
 
     def _check_maps(self) -> Iterator[int]:
         """Rereads the next batch of relocation maps from disk.
@@ -174,7 +206,10 @@ class Compactor:
         self._last_checked_map = (
             unchecked[_MAPS_PER_PASS - 1] if len(unchecked) > _MAPS_PER_PASS else b""
         )
+        self._checked_maps = {key: it for key, it in self._checked_maps.items() if key in present}
         for segment_id in [*sorted(missing), *unchecked[:_MAPS_PER_PASS]]:
+            if not self._claim_map_check(segment_id):
+                continue
             yield _MAP_COST_BYTES
             try:
                 if self._blobs.relocations.load(segment_id):
@@ -190,6 +225,20 @@ class Compactor:
                 if locations:
                     self._save({segment_id: locations})
                     self._damaged_maps.discard(segment_id)
+
+    def _claim_map_check(self, segment_id: bytes) -> bool:
+        """Returns whether a map has changed or is due for a check, and schedules the next check."""
+        try:
+            modified_ms = self._disk.modified_ms(self._directory.relocation_map_path(segment_id))
+        except FileNotFoundError:
+            return True
+        now_s = self._clock.monotonic_s()
+        checked_ms, due_s = self._checked_maps.get(segment_id, (0, now_s))
+        if checked_ms == modified_ms and now_s < due_s:
+            return False
+        if self._clock.wall_ms() - modified_ms > _MTIME_STABLE_AFTER_MS:
+            self._checked_maps[segment_id] = modified_ms, now_s + _MAP_CHECK_INTERVAL_S
+        return True
 
     def _update_metrics(self) -> None:
         sizes = [(each.live_bytes, each.dead_bytes) for each in self._scans.values()]
@@ -214,7 +263,7 @@ class Compactor:
         cached: _SegmentScan | None,
         lost: dict[bytes, dict[int, RecordLocation]],
     ) -> Iterator[int]:
-        """Scans a segment, unless it is being written or is unchanged since the last scan."""
+        """Measures a segment, unless it is being written or is unchanged since the last pass."""
         path = self._directory.segment_path(segment_id)
         try:
             modified_ms = self._disk.modified_ms(path)
@@ -224,13 +273,30 @@ class Compactor:
             if cached and is_mtime_stable and cached.modified_ms == modified_ms:
                 self._scans[segment_id] = cached
                 return
-            file = self._disk.open(path)
+            file = self._disk.open(path, writable=self._is_summarizing)
         except FileNotFoundError:
             return
         try:
             if not file.try_lock():
                 return
             scanned_ms = self._clock.wall_ms()
+            summary = self._summaries.load(segment_id) if self._is_summarizing else None
+            if summary is not None and (
+                (cached is not None and cached.has_only_live)
+                or self._survey.are_all_live(segment_id, summary.live_records())
+            ):
+                self._summaries.sync_deletions(segment_id, file, summary.newly_deleted)
+                self._scans[segment_id] = _SegmentScan(
+                    modified_ms,
+                    scanned_ms,
+                    summary.file_size_bytes,
+                    summary.live_bytes,
+                    is_summarized=True,
+                    has_only_live=True,
+                )
+                yield _SUMMARY_COST_BYTES + _HEADER_COST_BYTES * len(summary.newly_deleted)
+                return
+            has_begun = self._is_summarizing and self._summaries.begin(segment_id, file)
             contents = yield from self._scan_contents(file, segment_id, path)
             if contents.live:  # A power failure may leave a segment without header and records.
                 self._check_header(file, segment_id, path)
@@ -239,7 +305,12 @@ class Compactor:
                     record.location
                 )
             self._scans[segment_id] = _SegmentScan(
-                modified_ms, scanned_ms, contents.size_bytes, contents.live_size_bytes
+                modified_ms,
+                scanned_ms,
+                contents.size_bytes,
+                contents.live_size_bytes,
+                has_begun and self._summaries.finish(segment_id, file, contents.undeleted),
+                has_only_live=len(contents.live) == len(contents.undeleted),
             )
         finally:
             file.close()
@@ -293,7 +364,7 @@ class Compactor:
                 segment_id.hex(),
                 len(found),
             )
-            self._save({segment_id: {**self._find_map(segment_id), **found}})
+            self._save({segment_id: self._find_map(segment_id).to_dict() | found})
             yield _MAP_COST_BYTES
             for location in found.values():
                 self._scans.pop(location.segment_id, None)
@@ -382,7 +453,7 @@ class Compactor:
     def _count_relocated(self) -> Generator[int, None, Counter[bytes]]:
         counts: Counter[bytes] = Counter()
         for segment_id in self._directory.relocation_map_ids():
-            counts.update(location.segment_id for location in self._find_map(segment_id).values())
+            counts.update(self._find_map(segment_id).destination_counts())
             yield _MAP_COST_BYTES
         return counts
 
@@ -403,7 +474,7 @@ class Compactor:
             changed.setdefault(origin.segment_id, {})
         maps: dict[bytes, dict[int, RecordLocation]] = {}
         for origin_segment, moved in changed.items():
-            merged = {**self._find_map(origin_segment), **moved}
+            merged = self._find_map(origin_segment).to_dict() | moved
             maps[origin_segment] = {
                 offset: location
                 for offset, location in merged.items()
@@ -418,15 +489,13 @@ class Compactor:
         self._map_ids.difference_update(maps)
         if counts is not None:
             for origin_segment, locations in maps.items():
-                counts.subtract(
-                    location.segment_id for location in self._find_map(origin_segment).values()
-                )
+                counts.subtract(self._find_map(origin_segment).destination_counts())
                 counts.update(location.segment_id for location in locations.values())
         self._blobs.relocations.save(maps)
         self._map_ids.update(segment_id for segment_id, locations in maps.items() if locations)
         self._relocated_counts = counts
 
-    def _find_map(self, segment_id: bytes) -> Mapping[int, RecordLocation]:
+    def _find_map(self, segment_id: bytes) -> RelocationMap:
         """Returns the relocation map of a segment. A damaged map is treated as lost."""
         try:
             return self._blobs.relocations.get_map(segment_id)
@@ -434,7 +503,7 @@ class Compactor:
             if segment_id not in self._damaged_maps:
                 _logger.error("%s", error)  # noqa: TRY400 - the message says it all
             self._damaged_maps.add(segment_id)
-            return {}
+            return EMPTY_MAP
 
 
 class _RecordCopier:
@@ -476,9 +545,10 @@ class _RecordCopier:
 
     def propagate_deletions(self) -> None:
         """Deletes the copies of records that were deleted after being copied."""
+        headers = ReadAheadFile(self._file)
         for record, _ in self.copied:
             found = read_record_header(
-                self._file, record.location.segment_id, record.location.offset_bytes, self._path
+                headers, record.location.segment_id, record.location.offset_bytes, self._path
             )
             if found is not None and found.is_deleted:
                 removal.repeat_deletion(self._blobs, BlobId(record.header.blob_id))

@@ -21,7 +21,6 @@ from typing_extensions import override
 
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError, UnknownFormatError
 from rucket.ports.blobs import BlobWriter
-from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
@@ -31,12 +30,13 @@ from rucket.store.blobs.blob_ids import (
     blob_origin,
     group_of_token,
     packed_blob_id,
+    packed_id_prefix,
 )
 from rucket.store.blobs.listing import Pager
 from rucket.store.blobs.packed.directory import PackedDirectory
 from rucket.store.blobs.packed.packed_reader import DeletedError, PackedBlobReader
 from rucket.store.blobs.packed.relocation_map_format import RecordLocation
-from rucket.store.blobs.packed.relocation_maps import RelocationMaps
+from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT, RelocationMaps
 from rucket.store.blobs.packed.segment_files import SegmentFiles
 from rucket.store.blobs.packed.segment_format import (
     RECORD_MAGIC,
@@ -47,16 +47,18 @@ from rucket.store.blobs.packed.segment_format import (
     header_size_bytes,
     record_size_bytes,
 )
+from rucket.store.blobs.packed.segment_records import SegmentRecords
 from rucket.store.blobs.packed.segment_walk import read_record_header, walk_segment
 from rucket.store.blobs.packed.segment_writer import (
     SEGMENT_SIZE_BYTES_DEFAULT,
     SegmentWriter,
     WriterPorts,
 )
+from rucket.store.blobs.summaries.summary_files import Summaries
 from rucket.store.blobs.verified_blocks import BlockChecksums, block_checksums
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Collection, Iterator, Sequence
 
     from rucket.model.names import BlobId
     from rucket.ports.clock import Clock
@@ -76,6 +78,9 @@ _PADDING: Final = memoryview(bytes(RECORD_ALIGNMENT_BYTES))
 _MOVES_MAX: Final = 16
 """Maximum number of relocations that a single lookup follows."""
 
+_SUMMARY_LOOKUPS_MIN: Final = 4
+"""For fewer records of a segment, reading their headers is cheaper than loading the summary."""
+
 _logger = logging.getLogger(__name__)
 
 
@@ -86,6 +91,8 @@ class PackedBlobs:
         segment_size_bytes: Size of new segments, if the device has enough free space.
         deferred_sync: Performs deferred syncs. If None, finished blobs are synced immediately.
             Moved blobs are always synced immediately.
+        map_cache_size_bytes: The memory for cached relocation maps.
+        lists_from_summaries: Whether listings use summaries. Otherwise, they read every header.
     """
 
     def __init__(
@@ -96,12 +103,20 @@ class PackedBlobs:
         device_number: int,
         segment_size_bytes: int = SEGMENT_SIZE_BYTES_DEFAULT,
         deferred_sync: DeferredSync | None = None,
+        *,
+        map_cache_size_bytes: int = CACHE_SIZE_BYTES_DEFAULT,
+        lists_from_summaries: bool = False,
     ) -> None:
         self.disk = ports.disk
         self.threads = ports.threads
         self.directory = PackedDirectory(ports.disk, root)
         self.device_number = device_number
-        self.relocations = RelocationMaps(ports.disk, self.directory, ports.threads, device_number)
+        self.relocations = RelocationMaps(
+            ports.disk, self.directory, ports.threads, device_number, map_cache_size_bytes
+        )
+        self.lists_from_summaries = lists_from_summaries
+        self._records = SegmentRecords(ports.disk, self.directory)
+        self.summaries = Summaries(ports.disk, root, self._records, SEGMENT_ID_SIZE_BYTES)
         self.clock = clock
         self._deferred_sync = deferred_sync
         self.writer = SegmentWriter(ports, self.directory, device_number, segment_size_bytes)
@@ -204,7 +219,11 @@ class PackedBlobs:
         location = _origin_location(blob_id)
         segment = self._files.acquire_open(location.segment_id)
         if segment is None:
-            return None
+            relocations = self.relocations.cached_map(location.segment_id)
+            moved = None if relocations is None else relocations.get(location.offset_bytes)
+            if moved is None or (segment := self._files.acquire_open(moved.segment_id)) is None:
+                return None
+            location = moved
         try:
             data = segment.file.read_cached_at(location.offset_bytes, RECORD_ALIGNMENT_BYTES)
             if data is not None:
@@ -237,6 +256,10 @@ class PackedBlobs:
         """
         origin = _origin_location(blob_id)
         location = origin
+        cached = self.relocations.cached_map(origin.segment_id)
+        if cached is not None and (moved := cached.get(origin.offset_bytes)) is not None:
+            self.write_tombstone(blob_id, origin)
+            location = moved
         for _ in range(_MOVES_MAX):
             self.write_tombstone(blob_id, location)
             found = self.relocations.find_uncached(origin.segment_id, origin.offset_bytes)
@@ -257,9 +280,17 @@ class PackedBlobs:
         try:
             found = read_record_header(file, location.segment_id, location.offset_bytes, path)
             is_other_blob = found is not None and found.header and found.header.blob_id != blob_id
-            if not is_other_blob and not (found is not None and found.is_deleted):
-                # Also rewrite the magic number, which may be damaged.
-                file.write_at(location.offset_bytes, [RECORD_MAGIC, TOMBSTONE])
+            if is_other_blob:
+                return
+            if found is not None and found.is_deleted:
+                self.summaries.record_repeated_deletion(location.segment_id, location.offset_bytes)
+                return
+            before_ms = 0
+            with suppress(FileNotFoundError):  # The compactor has just removed the segment.
+                before_ms = self.disk.modified_ms(path)
+            # Also rewrite the magic number, which may be damaged.
+            file.write_at(location.offset_bytes, [RECORD_MAGIC, TOMBSTONE])
+            self.summaries.record_deletion(location.segment_id, location.offset_bytes, before_ms)
         finally:
             file.close()
 
@@ -282,7 +313,7 @@ class PackedBlobs:
                 return
             start = after[len(prefix) : len(prefix) + SEGMENT_ID_SIZE_BYTES]
         for segment_id in self.directory.origin_segment_ids(start):
-            for listed in self._blobs_originating_in(segment_id):
+            for listed in self.blobs_originating_in(segment_id):
                 if after is None or listed[0] > after:
                     yield listed
 
@@ -295,44 +326,46 @@ class PackedBlobs:
             yield [
                 each
                 for origin_segment in segments.get(group, ())
-                for each, _ in self._blobs_originating_in(origin_segment)
+                for each, _ in self.blobs_originating_in(origin_segment)
             ]
 
-    def _blobs_originating_in(self, segment_id: bytes) -> list[ListedBlob]:
+    def blobs_originating_in(self, segment_id: bytes) -> list[ListedBlob]:
         """Returns the existing blobs that were first written to a segment, in ID order.
 
         Blobs that have since moved are included. The map is read after the segment, so no blob is
         missed if the segment is compacted at the same time.
         """
-        found: dict[int, ListedBlob] = {}
+        prefix = packed_id_prefix(self.device_number, segment_id)
+        read = self.summaries.live_records if self.lists_from_summaries else self._records.scan
+        found = {
+            offset: listed
+            for offset, listed in read(segment_id).items()
+            if listed[0].startswith(prefix)
+        }
         try:
-            segment = self._files.acquire(segment_id)
-        except FileNotFoundError:
-            pass
-        else:
-            try:
-                file = BadSectorTolerantFile(segment.file, segment.path)
-                for record in walk_segment(file, segment_id, segment.path):
-                    offset, header = record.offset_bytes, record.header
-                    if header is None or record.is_deleted:
-                        continue
-                    if header.blob_id == (blob_id := self._id_of(segment_id, offset)):
-                        found[offset] = blob_id, header.written_ms
-            finally:
-                self._files.release(segment)
-        try:
-            relocations = self.relocations.load(segment_id)
+            destinations = self.relocations.load(segment_id).by_destination()
         except (CorruptionError, UnknownFormatError) as error:
             # The moved blobs cannot be located, but all other blobs are still listed.
             _logger.warning("%s", error)
-            relocations = {}
-        for offset, location in relocations.items():
-            header, blob_id = self._header_at(location), self._id_of(segment_id, offset)
-            if header is not None and header.blob_id == blob_id:
-                found[offset] = blob_id, header.written_ms
-            else:
-                found.pop(offset, None)
+            destinations = {}
+        for destination, offsets in destinations.items():
+            find = self._record_finder(destination, offsets.values())
+            for origin_offset, offset in offsets.items():
+                listed = find(offset)
+                units = (origin_offset // RECORD_ALIGNMENT_BYTES).to_bytes(4, "big")
+                if listed is not None and listed[0].startswith(prefix + units):
+                    found[origin_offset] = listed
+                else:
+                    found.pop(origin_offset, None)
         return [found[offset] for offset in sorted(found)]
+
+    def _record_finder(
+        self, segment_id: bytes, offsets: Collection[int]
+    ) -> Callable[[int], ListedBlob | None]:
+        """Returns a function that finds the live record at one of the offsets of a segment."""
+        uses_summary = self.lists_from_summaries and len(offsets) >= _SUMMARY_LOOKUPS_MIN
+        summary = self.summaries.load(segment_id) if uses_summary else None
+        return self._records.read_at(segment_id, offsets).get if summary is None else summary.find
 
     def salvage(self, blob_id: BlobId) -> bytes:
         """Returns a packed blob in the format of a blob file, even if its data is damaged.
@@ -374,23 +407,6 @@ class PackedBlobs:
             return file.read_at(offset, end - offset)
         data = file.read_at(offset + header.size_bytes, header.data_size_bytes)
         return data + encode_tail(blob_id, header.data_size_bytes, list(header.checks))
-
-    def _header_at(self, location: RecordLocation) -> RecordHeader | None:
-        try:
-            segment = self._files.acquire(location.segment_id)
-        except FileNotFoundError:
-            return None
-        try:
-            file = BadSectorTolerantFile(segment.file, segment.path)
-            found = read_record_header(
-                file, location.segment_id, location.offset_bytes, segment.path
-            )
-        finally:
-            self._files.release(segment)
-        return None if found is None or found.is_deleted else found.header
-
-    def _id_of(self, segment_id: bytes, offset_bytes: int) -> BlobId:
-        return packed_blob_id(PackedOrigin(self.device_number, segment_id, offset_bytes))
 
 
 def _origin_location(blob_id: BlobId) -> RecordLocation:

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError
 from rucket.store.blobs.packed.relocation_map_format import (
-    decode_relocation_map,
+    EMPTY_MAP,
+    RelocationMap,
     encode_relocation_map,
 )
 from rucket.store.small_documents import read_small_file, rewrite_file
@@ -27,7 +28,10 @@ if TYPE_CHECKING:
     from rucket.store.blobs.packed.directory import PackedDirectory
     from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 
-CACHED_MAPS_MAX: Final = 64
+CACHE_SIZE_BYTES_DEFAULT: Final = 32 * 1024 * 1024
+"""The memory for the cached maps of a process, which is enough for two million moved blobs."""
+
+_OVERHEAD_BYTES: Final = 768
 _TEMPORARY_SUFFIX: Final = ".new"
 
 
@@ -35,13 +39,20 @@ class RelocationMaps:
     """The relocation maps of a device. All calls block."""
 
     def __init__(
-        self, disk: Disk, directory: PackedDirectory, threads: Threads, device_number: int
+        self,
+        disk: Disk,
+        directory: PackedDirectory,
+        threads: Threads,
+        device_number: int,
+        cache_size_bytes: int = CACHE_SIZE_BYTES_DEFAULT,
     ) -> None:
         self._disk = disk
         self._device_number = device_number
         self._directory = directory
         self._lock = threads.lock()
-        self._cache: OrderedDict[bytes, dict[int, RecordLocation]] = OrderedDict()
+        self._cache: OrderedDict[bytes, RelocationMap] = OrderedDict()
+        self._cache_size_bytes = cache_size_bytes
+        self._cached_bytes = 0
         self._are_durable = False
 
     def find(self, segment_id: bytes, offset_bytes: int) -> RecordLocation | None:
@@ -49,21 +60,37 @@ class RelocationMaps:
         return self.get_map(segment_id).get(offset_bytes)
 
     def find_uncached(self, segment_id: bytes, offset_bytes: int) -> RecordLocation | None:
-        """Like `find`, but always reads the map from disk."""
+        """Like `find`, but returns what the map on disk contains now."""
+        cached = self.cached_map(segment_id)
+        if cached is not None:
+            # A record has only one entry, so an identical entry on disk is the current one.
+            path = self._directory.relocation_map_path(segment_id)
+            with contextlib.suppress(KeyError, FileNotFoundError):
+                start, end = cached.entry_range(offset_bytes)
+                with contextlib.closing(self._disk.open(path)) as file:
+                    if file.read_at(start, end - start) == cached.data[start:end]:
+                        return cached[offset_bytes]
         return self.load(segment_id).get(offset_bytes)
 
-    def get_map(self, segment_id: bytes) -> dict[int, RecordLocation]:
-        """Returns the map of a segment, from the cache if available. Do not modify the result.
+    def cached_map(self, segment_id: bytes) -> RelocationMap | None:
+        """Returns the map of a segment if it is cached. Does not block."""
+        with self._lock:
+            cached = self._cache.get(segment_id)
+            if cached is not None:
+                self._cache.move_to_end(segment_id)
+        return cached
+
+    def get_map(self, segment_id: bytes) -> RelocationMap:
+        """Returns the map of a segment, from the cache if available.
 
         Raises:
             CorruptionError, UnknownFormatError: See `load`.
         """
-        with self._lock:
-            cached = self._cache.get(segment_id)
+        cached = self.cached_map(segment_id)
         return self.load(segment_id) if cached is None else cached
 
-    def load(self, segment_id: bytes) -> dict[int, RecordLocation]:
-        """Reads the map of a segment from disk. Do not modify the result.
+    def load(self, segment_id: bytes) -> RelocationMap:
+        """Reads the map of a segment from disk.
 
         The result is empty if the segment has no map.
 
@@ -73,10 +100,10 @@ class RelocationMaps:
         """
         path = self._directory.relocation_map_path(segment_id)
         try:
-            locations = decode_relocation_map(read_small_file(self._disk, path), segment_id, path)
+            locations = RelocationMap(read_small_file(self._disk, path), segment_id, path)
         except FileNotFoundError:
-            return {}
-        if any(location.device_number != self._device_number for location in locations.values()):
+            return EMPTY_MAP
+        if not locations.is_on_device(self._device_number):
             raise CorruptionError(path, "the relocation map refers to another device")
         if locations:
             self._add_to_cache(segment_id, locations)
@@ -92,18 +119,15 @@ class RelocationMaps:
             path = self._directory.relocation_map_path(segment_id)
             if locations:
                 self._are_durable = False
-                rewrite_file(
-                    self._disk,
-                    path + _TEMPORARY_SUFFIX,
-                    encode_relocation_map(segment_id, locations),
-                )
+                data = encode_relocation_map(segment_id, locations)
+                rewrite_file(self._disk, path + _TEMPORARY_SUFFIX, data)
                 self._disk.rename(path + _TEMPORARY_SUFFIX, path)
-                self._add_to_cache(segment_id, dict(locations))
+                self._add_to_cache(segment_id, RelocationMap(data, segment_id, path))
                 continue
             with contextlib.suppress(FileNotFoundError):
                 self._disk.remove(path)
             with self._lock:
-                self._cache.pop(segment_id, None)
+                self._evict(segment_id)
         if any(maps.values()):
             self.make_durable()
 
@@ -117,9 +141,16 @@ class RelocationMaps:
             self._disk.sync_directory(self._directory.relocation_directory)
             self._are_durable = True
 
-    def _add_to_cache(self, segment_id: bytes, locations: dict[int, RecordLocation]) -> None:
+    def _add_to_cache(self, segment_id: bytes, locations: RelocationMap) -> None:
         with self._lock:
+            self._evict(segment_id)
+            size_bytes = len(locations.data) + _OVERHEAD_BYTES
+            while self._cache and self._cached_bytes + size_bytes > self._cache_size_bytes:
+                self._evict(next(iter(self._cache)))
             self._cache[segment_id] = locations
-            self._cache.move_to_end(segment_id)
-            if len(self._cache) > CACHED_MAPS_MAX:
-                self._cache.popitem(last=False)
+            self._cached_bytes += size_bytes
+
+    def _evict(self, segment_id: bytes) -> None:
+        evicted = self._cache.pop(segment_id, None)
+        if evicted is not None:
+            self._cached_bytes -= len(evicted.data) + _OVERHEAD_BYTES

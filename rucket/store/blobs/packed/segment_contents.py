@@ -22,12 +22,15 @@ from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 from rucket.store.blobs.packed.segment_walk import walk_segment
+from rucket.store.blobs.read_ahead import ReadAheadFile
+from rucket.store.blobs.summaries.summary_format import ScannedRecord
 from rucket.store.blobs.verified_blocks import VerifiedBlocks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from rucket.ports.disk import File
+    from rucket.store.blobs.listing import ListedBlob
     from rucket.store.blobs.packed.segment_format import RecordHeader
 
     FindMap = Callable[[bytes], Mapping[int, RecordLocation]]
@@ -59,6 +62,7 @@ class SegmentContents:
     """The result of scanning a segment.
 
     Attributes:
+        undeleted: Records that have a readable header and no tombstone.
         live: Records that must be kept.
         lost: Records that have no map entry although their original segment is gone.
         deleted_relocated: Original locations of the records that were moved here and then deleted.
@@ -71,6 +75,7 @@ class SegmentContents:
     """
 
     size_bytes: int
+    undeleted: list[ScannedRecord] = field(default_factory=list)
     live: list[ReadableRecord] = field(default_factory=list)
     lost: list[ReadableRecord] = field(default_factory=list)
     deleted_relocated: list[PackedOrigin] = field(default_factory=list)
@@ -134,9 +139,11 @@ class SegmentSurvey:
             DeviceError: The segment cannot be read.
         """
         segment_map = self.find_map(segment_id)
-        for found in walk_segment(file, segment_id, path):
+        for found in walk_segment(ReadAheadFile(file), segment_id, path):
             if found.is_deleted:
                 contents.deleted.add(found.offset_bytes)
+            elif found.header is not None:
+                contents.undeleted.append(ScannedRecord(found.offset_bytes, found.header))
             if found.header is not None:
                 location = RecordLocation(self.device_number, segment_id, found.offset_bytes)
                 self._classify(contents, location, found.header, segment_map)
@@ -145,6 +152,21 @@ class SegmentSurvey:
             else:
                 contents.damage_reports.append(found.damage)
             yield
+
+    def are_all_live(self, segment_id: bytes, records: Mapping[int, ListedBlob]) -> bool:
+        """Returns whether `survey` would classify all of a segment's undeleted records as live."""
+        origin_segment, origin_map = segment_id, self.find_map(segment_id)
+        for offset_bytes, (blob_id, _) in records.items():
+            origin = blob_origin(blob_id)
+            if not isinstance(origin, PackedOrigin):
+                return False
+            if origin.segment_id != origin_segment:
+                origin_segment, origin_map = origin.segment_id, self.find_map(origin.segment_id)
+            is_original = (origin_segment, origin.offset_bytes) == (segment_id, offset_bytes)
+            expected = RecordLocation(self.device_number, segment_id, offset_bytes)
+            if origin_map.get(origin.offset_bytes) != (None if is_original else expected):
+                return False
+        return True
 
     def _classify(
         self,

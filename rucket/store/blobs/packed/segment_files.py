@@ -62,7 +62,16 @@ class SegmentFiles:
             FileNotFoundError: The segment no longer exists.
         """
         if (cached := self.acquire_open(segment_id)) is not None:
-            return cached
+            # A census must not count the records of a file that has been removed.
+            try:
+                is_linked = cached.file.is_linked()
+            except BaseException:
+                self.release(cached)
+                raise
+            if is_linked:
+                return cached
+            self.evict(cached)
+            self.release(cached)
         path = self._directory.segment_path(segment_id)
         opened = SharedSegment(self._disk.open(path), segment_id, path)
         opened.holder_count = 1

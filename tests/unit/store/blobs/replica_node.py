@@ -113,6 +113,8 @@ class ReplicaNode:
         def named(prefix: bytes) -> Iterator[bytes]:
             return (each for each in referenced if each.startswith(prefix))
 
-        compactor = MirrorCompactor(self.devices[0].mirrors, SystemClock(), named)
+        compactor = MirrorCompactor(
+            self.devices[0].mirrors, SystemClock(), named, may_summarize=lambda: True
+        )
         list(compactor.run_pass())
         return compactor

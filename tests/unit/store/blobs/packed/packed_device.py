@@ -60,7 +60,13 @@ class PackedDevice:
         """What another process has of it."""
         ports = WriterPorts(self._disk, SystemRandom(), SystemThreads())
         return PackedBlobs(
-            ports, SystemClock(), str(self.directory), 3, SEGMENT_SIZE_BYTES, deferred_sync=late
+            ports,
+            SystemClock(),
+            str(self.directory),
+            3,
+            SEGMENT_SIZE_BYTES,
+            deferred_sync=late,
+            lists_from_summaries=True,
         )
 
     def restart(self) -> None:
@@ -92,7 +98,12 @@ class PackedDevice:
     def compactor(self, dead_ratio_min: float = 0.3) -> Compactor:
         """Of a maintenance process that has just started; rows name what should be there."""
         return Compactor(
-            self.start(), SystemClock(), self.named_blobs, dead_ratio_min, self.observer
+            self.start(),
+            SystemClock(),
+            self.named_blobs,
+            dead_ratio_min,
+            self.observer,
+            may_summarize=lambda: True,
         )
 
     def named_blobs(self, segment_id: bytes) -> Iterator[bytes]:

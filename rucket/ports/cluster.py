@@ -266,6 +266,14 @@ class RepairBacklog(Protocol):
         """
         ...
 
+    def packed_blobs_on(self, name: str, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        """Returns the packed blobs that a node is assigned and confirms. This call blocks.
+
+        The node may hold further blobs. `blob_ids` must be sorted, and must fit into a request
+        (`rucket.model.holding_messages`).
+        """
+        ...
+
     def health(self) -> dict[str, str]:
         """Returns this node's view of each node's health: healthy, warning or failed.
 

@@ -96,6 +96,14 @@ class ReplicaStore(Blobs, Protocol):
         """
         ...
 
+    def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        """Returns the blobs that a segment or mirror on a healthy device holds.
+
+        The result relies on summaries, and must not justify a deletion. `blob_ids` should be
+        sorted, because each run of IDs from the same segment costs a few reads.
+        """
+        ...
+
     def lost_devices(self) -> frozenset[int]:
         """Checks all devices, and returns the device number of each one that is lost."""
         ...
@@ -285,6 +293,16 @@ class BlobPeer(FragmentSource, Protocol):
         Args:
             blob_ids: 1 to `rucket.model.replica_messages.IDS_PER_REQUEST_MAX` IDs in ascending
                 order.
+
+        Raises:
+            DeviceError: the peer is unreachable or returned an error.
+        """
+        ...
+
+    def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        """See `ReplicaStore.held_packed`. A peer of an earlier release confirms no blob.
+
+        `rucket.model.holding_messages` limits the number of IDs.
 
         Raises:
             DeviceError: the peer is unreachable or returned an error.

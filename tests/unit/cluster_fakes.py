@@ -72,6 +72,10 @@ class FakeRepairBacklog(RepairBacklog):
         return []
 
     @override
+    def packed_blobs_on(self, name: str, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        return []
+
+    @override
     def health(self) -> dict[str, str]:
         return {}
 

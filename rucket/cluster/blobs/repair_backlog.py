@@ -11,6 +11,7 @@ from typing_extensions import override
 from rucket.cluster.blobs.census import REPLICA, full_spare_count, required_count, take_census
 from rucket.cluster.blobs.fragment_plan import fragment_keepers, fragments_to_build
 from rucket.cluster.blobs.group_census import census_of_holders
+from rucket.cluster.blobs.packed_census import packed_blobs_on
 from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of, placement_nodes
 from rucket.cluster.placement import GROUP_COUNT
@@ -113,6 +114,10 @@ class ClusterRepairBacklog(RepairBacklog):
         for census in censuses:
             census.unreachable.update(set(nodes) - set(holders_of(cluster_map, census.blob_id)))
         return self._redundancy(censuses, nodes, excluded)
+
+    @override
+    def packed_blobs_on(self, name: str, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        return packed_blobs_on(self._store, self._members, name, blob_ids)
 
     def _redundancy(
         self, censuses: Sequence[Census], nodes: Collection[str], excluded: Collection[str]

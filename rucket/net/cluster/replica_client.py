@@ -36,6 +36,7 @@ from rucket.model.crc32c import crc32c
 from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
 from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
+from rucket.model.holding_messages import decode_held
 from rucket.model.node_space import AMPLE_BYTES
 from rucket.model.records import UNDECODABLE
 from rucket.model.replica_messages import (
@@ -485,9 +486,20 @@ class ReplicaClient(BlobPeer):
             "/groups", request, lambda body: decode_confirmations(body, digests)
         )
 
+    @override
+    def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        body = b"".join(blob_ids)
+        response = self._send_request("POST", "/packed", body, timeout_s=SYNC_TIMEOUT_S)
+        if response.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
+            return []
+        return self._decode_bulk(response, lambda held: decode_held(held, blob_ids))
+
     def _request_bulk(self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
         """Sends a bulk request, allowing the peer extra time to read many blobs."""
         response = self._send_request("POST", path, request, timeout_s=SYNC_TIMEOUT_S)
+        return self._decode_bulk(response, decode)
+
+    def _decode_bulk(self, response: HttpResponse, decode: Callable[[bytes], T]) -> T:
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)
         try:

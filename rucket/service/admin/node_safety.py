@@ -23,6 +23,7 @@ from rucket.service.admin.redundancy_survey import (
     Survey,
     affected_objects,
     survey,
+    survey_for_stop,
     survey_new_blobs,
 )
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
@@ -119,7 +120,10 @@ async def _survey_all(
     """
     is_finding = partial(is_at_risk, check=check)
     position, _ = context.index.read(applied_position)
-    scanned = await survey(context, is_finding, 1, excluded=names)
+    if check is Check.STOP:
+        scanned = await survey_for_stop(context, is_finding, names)
+    else:  # Destroying a node loses data, so each blob must have been opened just now.
+        scanned = await survey(context, is_finding, 1, excluded=names)
     if scanned.findings:
         return scanned, ()
     if reasons := await _catch_up(context):

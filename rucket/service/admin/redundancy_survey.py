@@ -8,13 +8,16 @@ problem with a blob, the survey queries all nodes about that blob.
 from __future__ import annotations
 
 from contextlib import closing
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.holding_messages import PACKED_IDS_PER_REQUEST_MAX
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table, scan_table
+from rucket.ports.tasks import for_each_concurrently
 from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.inspection.blob_users import BlobUser, BlobUserSearch
 from rucket.state.rows import applied_position, cluster_nodes, filter_referenced
@@ -36,6 +39,8 @@ A new blob may not reach all of its nodes until shortly after it is committed.
 """
 
 _BLOBS_PER_BATCH: Final = 200
+_CONCURRENT_BATCHES_MAX: Final = 4
+_CONCURRENT_NODES_MAX: Final = 8
 _LOG_READ_BYTES: Final = 256 * 1024
 
 
@@ -113,6 +118,57 @@ async def survey(
         findings += await _lasting_findings(context, [key for key, _ in rows], is_finding, excluded)
         checked_count, position = checked_count + len(rows), rows[-1][0] + b"\0"
     return Survey(tuple(findings), checked_count, position)
+
+
+async def survey_for_stop(
+    context: GatewayContext, is_finding: Callable[[BlobRedundancy], bool], excluded: Collection[str]
+) -> Survey:
+    """Like `survey`, but much faster, and ends at the first findings.
+
+    Packed blobs are checked by segment. `is_finding` must not select a replicated blob that a node
+    outside `excluded` holds.
+    """
+    findings: list[BlobRedundancy] = []
+    checked_count, position = 0, b""
+
+    async def examine(batch: Sequence[BlobId]) -> None:
+        nonlocal checked_count
+        if not findings:
+            checked_count += len(batch)
+            findings.extend(await _lasting_findings(context, batch, is_finding, excluded))
+
+    while not findings:
+        rows = await context.index.query(
+            scan_table, Table.BLOB_REFERENCES, position, None, PACKED_IDS_PER_REQUEST_MAX
+        )
+        if not rows:
+            return Survey((), checked_count, None)
+        position = rows[-1][0] + b"\0"
+        rest = await _without_held(context, [BlobId(key) for key, _ in rows], excluded)
+        checked_count += len(rows) - len(rest)
+        batches = (rest[at : at + _BLOBS_PER_BATCH] for at in range(0, len(rest), _BLOBS_PER_BATCH))
+        await for_each_concurrently(context.tasks, batches, examine, _CONCURRENT_BATCHES_MAX)
+    return Survey(tuple(sorted(findings, key=lambda each: each.blob_id)), checked_count, position)
+
+
+async def _without_held(
+    context: GatewayContext, blob_ids: Sequence[BlobId], excluded: Collection[str]
+) -> list[BlobId]:
+    """Asks the remaining nodes in parallel, and omits the packed blobs that any of them holds."""
+    backlog = context.repair_backlog
+    assert backlog is not None, "only clusters are surveyed"
+    held: set[BlobId] = set()
+
+    async def ask(name: str) -> None:
+        held.update(await context.tasks.run_blocking(backlog.packed_blobs_on, name, blob_ids))
+
+    names = [
+        node.name
+        for node in context.index.read(cluster_nodes)
+        if node.state is not NodeState.GONE and node.name not in excluded
+    ]
+    await for_each_concurrently(context.tasks, names, ask, _CONCURRENT_NODES_MAX)
+    return list(filterfalse(held.__contains__, blob_ids))
 
 
 async def survey_new_blobs(

@@ -20,6 +20,8 @@ from __future__ import annotations
 import enum
 import struct
 from functools import lru_cache
+from itertools import groupby
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -28,7 +30,7 @@ from rucket.model.crc32c import crc32c
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable, Iterator
 
     from rucket.ports.random import Random
 
@@ -147,6 +149,14 @@ def packed_blob_id(origin: PackedOrigin) -> BlobId:
 def packed_id_prefix(device_number: int, segment_id: bytes) -> bytes:
     """Returns the ID prefix shared by all blobs that were first written to a segment."""
     return bytes([BlobKind.PACKED, device_number]) + segment_id
+
+
+def packed_runs(blob_ids: Iterable[BlobId]) -> Iterator[tuple[bytes, list[BlobId]]]:
+    """Yields each run of IDs from the same segment, with its prefix. Other blobs are skipped."""
+    for prefix, blob_ids_of_run in groupby(blob_ids, itemgetter(slice(2 + SEGMENT_ID_SIZE_BYTES))):
+        run = list(blob_ids_of_run)
+        if is_packed(run[0]):
+            yield prefix, run
 
 
 def group_of_token(token: bytes) -> int:

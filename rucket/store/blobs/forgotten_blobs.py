@@ -74,6 +74,10 @@ class ForgottenBlobs(AdoptingBlobs):
         return ([] for _ in groups)
 
     @override
+    def list_segment(self, prefix: bytes) -> list[BlobId]:
+        return []
+
+    @override
     def create(self, storage_class: str, size_bytes_expected: int | None) -> NoReturn:
         self._refuse()
 

@@ -41,7 +41,7 @@ from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.model.node_space import advertised_bytes
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead
-from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of, packed_runs
 from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
@@ -124,6 +124,10 @@ class AdoptingBlobs(DeviceBlobStore, Protocol):
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
         """Yields the blob IDs in each given placement group."""
+        ...
+
+    def list_segment(self, prefix: bytes) -> list[BlobId]:
+        """Returns the blobs in segments and mirrors whose IDs have a segment's prefix."""
         ...
 
     @override
@@ -392,6 +396,25 @@ class NodeBlobs(Blobs):
             if error.is_exhaustion:
                 raise
             return None
+
+    def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        """See `ReplicaStore.held_packed`."""
+        held: list[BlobId] = []
+        for prefix, run in packed_runs(blob_ids):
+            wanted = set(run)
+            for number in self._search_order(run[0]):
+                is_flagged = any(self._flags.has(number, flag) for flag in DeviceFlag)
+                if is_flagged or self._is_unresponsive(number):
+                    continue
+                blobs = self._devices[number].blobs
+                with contextlib.suppress(FileNotFoundError, OperatingError):
+                    if found := wanted.intersection(blobs.list_segment(prefix)):
+                        blobs.open(min(found)).close()  # The file must be readable too.
+                        held += found
+                        wanted -= found
+                if not wanted:
+                    break
+        return held
 
     def read_bulk(self, blob_ids: Sequence[BlobId], size_bytes_max: int) -> list[bytes | None]:
         """See `ReplicaStore.read_bulk`."""

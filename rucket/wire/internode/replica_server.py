@@ -38,6 +38,11 @@ from rucket.model.group_messages import (
     encode_bulk_read,
     encode_confirmations,
 )
+from rucket.model.holding_messages import (
+    PACKED_IDS_PER_REQUEST_MAX,
+    decode_packed_ids,
+    encode_held,
+)
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.replica_messages import (
     BACKLOG,
@@ -217,6 +222,8 @@ class ReplicaApp:
                 return HTTPStatus.OK, [], msgspec.msgpack.encode(await self._heads(scope, receive))
             case "POST", "/groups":
                 return HTTPStatus.OK, [], encode_confirmations(await self._confirm(scope, receive))
+            case "POST", "/packed":
+                return HTTPStatus.OK, [], await self._held_packed(scope, receive)
             case "POST", "/run":
                 return HTTPStatus.OK, [], await self._read_run(scope, receive)
             case "POST", "/delete":
@@ -275,6 +282,12 @@ class ReplicaApp:
         blob_ids = list(itertools.chain.from_iterable(groups))
         numbers = iter(await self._map_by_device(blob_ids, self._groups.fragment_numbers_of))
         return [confirmation_of(itertools.islice(numbers, len(each))) for each in groups]
+
+    async def _held_packed(self, scope: Scope, receive: Receive) -> bytes:
+        _declared_size_bytes(scope, PACKED_IDS_PER_REQUEST_MAX * ID_SIZE_BYTES)
+        blob_ids = decode_packed_ids(await _read_body(self._tasks, receive))
+        held = await self._tasks.run_blocking(self._store.held_packed, blob_ids)
+        return encode_held(blob_ids, set(held))
 
     async def _read_run(self, scope: Scope, receive: Receive) -> bytes:
         """Reads the requested blobs in order, as long as they are on the same device."""

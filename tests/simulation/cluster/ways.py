@@ -314,6 +314,10 @@ class Way:
         bodies = self._send_request(lambda _, own: own.read_bulk(blob_ids, _RUN_SIZE_BYTES_MAX))
         return decode_bulk_read(encode_bulk_read(blob_ids, bodies), blob_ids)
 
+    def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+        """See `BlobPeer.held_packed`."""
+        return self._send_request(lambda _, own: own.held_packed(blob_ids))
+
     def confirm_groups(self, digests: Sequence[GroupDigest]) -> list[int | None]:
         """See `BlobPeer.confirm_groups`."""
 

@@ -203,7 +203,8 @@ async def test_a_forced_removal_does_not_rely_on_a_leaving_node(monkeypatch) -> 
 
 def _verdict_after(monkeypatch, event, check=Check.DESTROY):
     """Checks node f. `event` happens after the scan has passed the last row."""
-    scan = node_safety.survey
+    name = "survey_for_stop" if check is Check.STOP else "survey"
+    scan = getattr(node_safety, name)
 
     async def survey(gateway, *arguments, **options):
         found = await scan(gateway, *arguments, **options)
@@ -213,7 +214,7 @@ def _verdict_after(monkeypatch, event, check=Check.DESTROY):
     async def scenario():
         return await check_nodes(await _gateway(_Cluster(SIX)), ["f"], check)
 
-    monkeypatch.setattr(node_safety, "survey", survey)
+    monkeypatch.setattr(node_safety, name, survey)
     monkeypatch.setattr("rucket.service.admin.redundancy_survey.RECHECK_DELAYS_S", ())
     return asyncio.run(scenario())
 

@@ -81,6 +81,7 @@ class _Device:
         self.machine, index_file = restore(image, seed)
         self.camera = Camera(self.machine, index_file)
         self._begun: list[_Work] = []
+        self.uses_summaries = False
 
     def blobs(self, process: Process) -> PackedBlobs:
         """What a process has of it."""
@@ -89,7 +90,14 @@ class _Device:
             SimulatedRandom(self.machine.scheduler, process.name),
             SimulatedThreads(process),
         )
-        return PackedBlobs(ports, self.machine.clock, _DIRECTORY, 3, _SEGMENT_SIZE_BYTES)
+        return PackedBlobs(
+            ports,
+            self.machine.clock,
+            _DIRECTORY,
+            3,
+            _SEGMENT_SIZE_BYTES,
+            lists_from_summaries=self.uses_summaries,
+        )
 
     def run(self, work: Callable[[PackedBlobs], object]) -> None:
         """Has a process do something, and end."""
@@ -164,7 +172,14 @@ def _compact(blobs: PackedBlobs, named: list[BlobId]) -> None:
     def named_blobs(segment_id: bytes) -> Iterator[bytes]:
         return (blob_id for blob_id in sorted(named) if blob_id[2:8] == segment_id)
 
-    compactor = Compactor(blobs, blobs.clock, named_blobs, 0.1, _Observer())
+    compactor = Compactor(
+        blobs,
+        blobs.clock,
+        named_blobs,
+        0.1,
+        _Observer(),
+        may_summarize=lambda: blobs.lists_from_summaries,
+    )
     while compactor.step():
         pass
 
@@ -267,6 +282,34 @@ def test_nothing_is_left_of_a_blob_that_is_deleted_while_it_is_moved(scene: Scen
         deletion.go_on(in_deletion)
         compaction.go_on()
         deletion.go_on()
+        _check_end(device, scene)
+
+
+@pytest.mark.slow
+def test_summaries_and_a_cached_map_hide_no_deletion(scene: Scene) -> None:
+    """The deletion pauses at each point, while the compactor summarizes and moves the segment."""
+
+    def start() -> tuple[_Device, _Work, _Work]:
+        device = _Device(scene.image, "race")
+        device.uses_summaries = True
+        process = device.machine.start("deletion")
+        blobs = device.blobs(process)
+        device.machine.scheduler.run_work(process, lambda: _read(blobs, scene.doomed))
+        deletion = device._begin(process, lambda: blobs.delete(scene.doomed))
+        compaction = device.compaction(scene.living)
+        device.machine.device.crash_point = lambda _: take_turns()
+        return device, deletion, compaction
+
+    _, deletion, compaction = start()
+    deletion.go_on()
+    compaction.go_on()
+    stops = _stops(deletion.operation_count), _stops(compaction.operation_count + 20)
+    for in_deletion, in_compaction in product(*stops):
+        device, deletion, compaction = start()
+        deletion.go_on(in_deletion)
+        compaction.go_on(in_compaction)
+        deletion.go_on()
+        compaction.go_on()
         _check_end(device, scene)
 
 

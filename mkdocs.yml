@@ -70,6 +70,7 @@ nav:
           - guides/sizing.md
           - guides/devices.md
           - guides/proxies.md
+          - guides/import-sources.md
       - Verify and test:
           - guides/verify.md
           - guides/load-tests.md

@@ -81,7 +81,7 @@ class _OptionalRequest:
         except (RejectedError, TransientError) as error:
             if isinstance(error, TransientError) and self._has_worked:
                 raise
-            if error.code in {"NoSuchKey", "NoSuchVersion"}:
+            if error.status == HTTPStatus.NOT_FOUND:
                 return b""
             is_denied = error.status == HTTPStatus.FORBIDDEN and error.code == "AccessDenied"
             if is_denied or self._has_worked or isinstance(error, TransientError):

@@ -310,8 +310,13 @@ async def _in_stored_encoding(version: Listed, work: Callable[[_Reading], Awaita
     """
     try:
         return await work(_Reading(version, _IDENTITY))
-    except MismatchError:
-        return await work(_Reading(version, "gzip"))
+    except MismatchError as first:
+        try:
+            return await work(_Reading(version, "gzip"))
+        except MismatchError:
+            if isinstance(first.__cause__, TransientError):
+                raise first.__cause__ from None  # The first response was merely cut short.
+            raise
 
 
 def _delete_marker(pair: Pair) -> Copy:

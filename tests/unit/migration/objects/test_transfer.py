@@ -123,8 +123,7 @@ async def test_an_encoding_that_a_proxy_adds_is_never_stored(stores):
     stores.source.put("key", bytes(70))
     responses = [({}, b""), ({}, b"cut"), ({"content-encoding": "gzip"}, b"compressed")]
     _transcode(stores, lambda *_: responses.pop(0) if responses else None)
-    await stores.run()
-    await stores.run()
 
+    assert (await stores.run(finishes=True)).finished
     assert await stores.history() == stores.source.history()
     assert "content-encoding" not in (await stores.request("GET", "/key")).headers

@@ -6,6 +6,7 @@ import hashlib
 import re
 from contextlib import closing
 from dataclasses import dataclass, field, replace
+from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
@@ -266,8 +267,21 @@ class S3Connection:
         is_brief: bool = False,
     ) -> Element:
         """Gets an XML document with retries. The caller must check the name of its root."""
+        parse = partial(parse_document, size_bytes_max=_DOCUMENT_BYTES_MAX)
+        return await self.parsed(path, query, headers, parse, is_brief=is_brief)
 
-        async def attempt() -> Element:
+    async def parsed(
+        self,
+        path: str,
+        query: Mapping[str, str],
+        headers: Mapping[str, str] | None,
+        parse: Callable[[bytes, str], T],
+        *,
+        is_brief: bool = False,
+    ) -> T:
+        """Like `document`. `parse` receives the body and its root's name, and may raise S3Error."""
+
+        async def attempt() -> T:
             response = await self.open("GET", path, query, headers)
             if "etag" in response.headers and "accept-ranges" in response.headers and "/" in path:
                 response.close()
@@ -284,7 +298,7 @@ class S3Connection:
                     "address of a console"
                 )
             try:
-                return parse_document(body, root[1].decode(), _DOCUMENT_BYTES_MAX)
+                return parse(body, root[1].decode())
             except S3Error as error:
                 raise TransientError(problem, self.url) from error
 

@@ -113,9 +113,12 @@ class Inventory:
         """
         all_rows = self._rows(_OLDEST_FIRST, self.views.is_interleaved)
         for _, rows in groupby(all_rows, itemgetter(0)):
-            versions = ((decode_row(row), row[-1] and _decode_stored(row[-1])) for row in rows)
+            versions = ((decode_row(r), r[-1] and _decode_stored(r[-1])) for r in rows)
             order = 0
             while window := list(islice(versions, _LOOKAHEAD)):
+                if len(window) == 1 and (kept := _order_if_equal(*window[0]) or 0) > order:
+                    yield Pair(window[0][0], kept, window[0][1])  # Most keys of a last pass.
+                    break
                 ceilings = [2**63]
                 for version in reversed(window):
                     ceilings.append(_order_if_equal(*version) or ceilings[-1] - 1)

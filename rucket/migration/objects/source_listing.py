@@ -174,7 +174,7 @@ class SourceListing:
         is_current = is_current or not source.lists_versions
         query = self._query(prefix, size, is_current=is_current) | dict(more)
         headers = {} if is_current else self._headers
-        page = parse_page(await self._connection.document(source.name, query, headers))
+        page = await self._connection.parsed(source.name, query, headers, parse_page)
         if page.folders and "delimiter" not in more:
             raise IncompleteListingError("the response has folders instead of all keys")
         if page.has_versions:

@@ -10,7 +10,6 @@ from rucket.migration.objects.listing import Listed, parse_page
 from rucket.migration.objects.views import View
 from rucket.model.errors import S3Error
 from rucket.wire.s3_client.paging import IncompleteListingError
-from rucket.wire.xml.reader import parse_document
 from tests.unit.migration.objects.stores import xml
 
 _ROOT = "ListBucketResult"
@@ -18,7 +17,7 @@ _ENTRY = xml("Contents", Key="a+b%2B", Size=12, LastModified="2020-01-01T00:00:0
 
 
 def _parse(text):
-    return parse_page(parse_document(text.encode(), _ROOT, 10**6))
+    return parse_page(text.encode(), _ROOT)
 
 
 @pytest.mark.parametrize(("encoding", "key"), [("url", "a b+"), ("", "a+b%2B")])
@@ -26,6 +25,12 @@ def test_keys_are_decoded_only_if_the_store_has_encoded_them(encoding, key):
     page = _parse(xml(_ROOT, _ENTRY, EncodingType=encoding, IsTruncated="true"))
 
     assert page.entries == [Listed(key, "null", 1_577_836_800_123, size_bytes=12)]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_a_page_with_a_document_type_is_rejected(encoding):
+    with pytest.raises(S3Error):
+        parse_page(f'<!DOCTYPE a [<!ENTITY b "c">]>{xml(_ROOT, _ENTRY)}'.encode(encoding), _ROOT)
 
 
 def test_a_damaged_page_is_rejected_or_has_valid_entries():

@@ -31,6 +31,7 @@ from rucket.jobs.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import UnresponsiveDeviceMetrics
+from rucket.runtime.cpu_demand import CpuDemand
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.identity.key_use import KeyUseRecorder
@@ -95,11 +96,15 @@ async def main(
     audit = RequestAudit(parts.context, queues, settings.audit.requests) if queues else None
     background += [spawn(queue.run(), "audit-requests") for queue in queues]
     tracing = build_request_tracing(settings, parts.context)
-    if tracing is None:
-        application = make_app(parts.context, recorder, audit=audit)
-    else:
-        observer = tracing.observe(recorder)
-        application = tracing.trace_clients(make_app(parts.context, observer, audit=audit))
+    s3_application = make_app(
+        parts.context,
+        recorder if tracing is None else tracing.observe(recorder),
+        audit=audit,
+        is_cpu_bound=CpuDemand(parts.context.clock).is_cpu_bound,
+    )
+    application: Application = s3_application
+    if tracing is not None:
+        application = tracing.trace_clients(application)
         # Not essential, because requests can be served without tracing.
         background.append(parts.tasks.spawn(tracing.exporter.run(), "traces"))
     application = confirm_by_clients(GUARDED_CLOCK, parts.tasks, application)
@@ -140,6 +145,7 @@ async def main(
         address.port,
         None if certificate is None else certificate.context,
         tuple(map(ip_network, settings.server.proxy_networks)),
+        s3_application.early_refusals if build_console is None else None,
     )
     if certificate is not None:
         renewal = watch_certificate(certificate, server, parts.tasks)

@@ -27,10 +27,17 @@ class Acceptor:
     Args:
         listener: a non-blocking listening socket, which is closed by `close`.
         on_accept: called with each new connection, which is also non-blocking.
+        batch_size: the most connections to accept in one iteration of the event loop.
     """
 
-    def __init__(self, listener: socket.socket, on_accept: Callable[[socket.socket], None]) -> None:
+    def __init__(
+        self,
+        listener: socket.socket,
+        on_accept: Callable[[socket.socket], None],
+        batch_size: int = ACCEPT_BATCH_SIZE,
+    ) -> None:
         self._socket = listener
+        self._batch_size = batch_size
         self._on_accept = on_accept
         self._loop = asyncio.get_running_loop()
         self._retry_timer: asyncio.TimerHandle | None = None
@@ -48,7 +55,7 @@ class Acceptor:
         self._loop.add_reader(self._socket, self._accept)
 
     def _accept(self) -> None:
-        for _ in range(ACCEPT_BATCH_SIZE):
+        for _ in range(self._batch_size):
             try:
                 client, _ = self._socket.accept()
             except (BlockingIOError, InterruptedError):

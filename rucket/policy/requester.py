@@ -208,6 +208,22 @@ class Requester:
         return self.canonical_id if self.identity is None else self.caller_arn
 
     @cached_property
+    def share_name(self) -> str:
+        """The user whose share of a contended limit this requester uses.
+
+        A service key counts as its owner, and a session counts as whoever started it. All anonymous
+        requests count as one user.
+        """
+        origin = None if self.session is None else self.session.origin
+        if origin is not None and origin.issuer:
+            return f"{origin.issuer} {origin.subject}"
+        if origin is not None and origin.id:
+            return origin.id
+        if self.identity is not None:
+            return self.identity.user_id
+        return self.account_id or self.canonical_id
+
+    @cached_property
     def principal_names(self) -> frozenset[str]:
         """All names by which a policy may refer to the requester."""
         if self.is_anonymous:

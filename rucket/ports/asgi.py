@@ -23,7 +23,7 @@ Source: asgi.readthedocs.io, HTTP 2.4.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]
@@ -48,6 +48,19 @@ FORWARDED_BUCKET: Final = "rucket.forwarded_bucket"
 """The scope key for the bucket that the forwarding region resolved from the Host header. The value
 is empty for a path-style request.
 """
+
+
+class EarlyRefusals(Protocol):
+    """Lets an overloaded application refuse a request before the server has parsed it."""
+
+    @property
+    def is_shedding(self) -> bool:
+        """Whether `response_to` may refuse anything at the moment."""
+        ...
+
+    def response_to(self, data: bytes, remote: str) -> bytes | None:
+        """Returns the whole HTTP response to a connection's first bytes, or None to serve them."""
+        ...
 
 
 class ClientGoneError(OSError):

@@ -3,9 +3,9 @@
 ::
 
                                     ┌── website? ── page
-    shed ── health? ── resolve target ─┴ admin? account? ─ authenticate ─ route ─ refuse ─ operation
-      │                     └───────────────── S3Error ────────────────────┴────────┴──────────┤
-    SlowDown                                                                     response, or error
+    health? ─ admit ── resolve target ─┴ admin? account? ─ authenticate ─ route ─ refuse ─ operation
+                │           └───────────────── S3Error ────────────────────┴────────┴──────────┤
+            SlowDown                                                             response, or error
 
 Little work is done before a request is shed or its signature is verified, and no body is read until
 an operation has authorized the request. Every asynchronous call goes through the interfaces in
@@ -36,11 +36,13 @@ from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
+from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.service.s3.buckets import check_expected_owner
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
 from rucket.wire.admin import api as admin
 from rucket.wire.admin.monitoring import PATHS_WITHOUT_QUORUM, try_to_catch_up
+from rucket.wire.early_refusals import SHED_OPERATION, UploadRefusals
 from rucket.wire.health import HEALTH_PREFIX, health_response
 from rucket.wire.http.request_target import (
     NO_PARAMETERS,
@@ -55,6 +57,7 @@ from rucket.wire.iam import api as iam
 from rucket.wire.iam.sts import reject_unsupported_action
 from rucket.wire.minio import api as minio
 from rucket.wire.minio import errors as minio_errors
+from rucket.wire.request_admission import ContendedAdmission, is_iam_request
 from rucket.wire.s3 import s3_control
 from rucket.wire.s3.authentication import authenticate, authenticate_iam_request
 from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_region
@@ -92,10 +95,10 @@ from rucket.wire.s3.website.error_pages import error_page
 from rucket.wire.sigv4.canonical_request import SignedRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from rucket.policy.requester import Requester
-    from rucket.ports.asgi import Application, Receive, Scope, Send
+    from rucket.ports.asgi import Receive, Scope, Send
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import Body
@@ -122,23 +125,34 @@ def make_app(
     observer: RequestObserver | None = None,
     keepalive_interval_s: float = KEEPALIVE_INTERVAL_S,
     audit: RequestAudit | None = None,
-) -> Application:
+    is_cpu_bound: Callable[[], bool] | None = None,
+) -> S3Application:
     """Builds the ASGI application.
 
     Args:
         keepalive_interval_s: the keepalive interval during a slow copy or multipart completion.
         audit: None if the audit log is off.
+        is_cpu_bound: see `AdmissionQueue`.
     """
-    return _S3Application(context, observer or QuietObserver(), keepalive_interval_s, audit)
+    return S3Application(
+        context, observer or QuietObserver(), keepalive_interval_s, audit, is_cpu_bound
+    )
 
 
-class _S3Application:
+class S3Application:
+    """The ASGI application.
+
+    Attributes:
+        early_refusals: None with an audit log, because its records need the parsed request.
+    """
+
     def __init__(
         self,
         context: GatewayContext,
         observer: RequestObserver,
         keepalive_interval_s: float,
         audit: RequestAudit | None,
+        is_cpu_bound: Callable[[], bool] | None,
     ) -> None:
         self._audit = audit
         self._context = context
@@ -148,7 +162,13 @@ class _S3Application:
         self._minio = minio.MinioApi(context)
         self._region = context.settings.region.encode()
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
-        self._in_flight_count = 0
+        self._queue = AdmissionQueue(
+            context.tasks, context.clock, context.settings.requests_in_flight_max, is_cpu_bound
+        )
+        self._contended = ContendedAdmission(context, self._queue)
+        self.early_refusals = (
+            UploadRefusals(context, self._contended, observer) if audit is None else None
+        )
         self._records_origins = bool(
             context.settings.notification_targets or context.settings.records_requesters
         )
@@ -156,6 +176,7 @@ class _S3Application:
         self._provisional_reads = provisional_reads(context)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handles one request."""
         exchange = Exchange(self._context, scope, receive, send)
         if self._audit is not None:
             self._audit.begin(exchange)
@@ -167,7 +188,8 @@ class _S3Application:
                 )
             await self._respond(exchange, response)
         finally:
-            self._in_flight_count -= exchange.is_admitted
+            if exchange.ticket is not None:
+                self._queue.leave(exchange.ticket)
             if self._audit is not None:
                 self._audit.finish(exchange)
             self._observer.finished(
@@ -239,7 +261,10 @@ class _S3Application:
             return await health_response(
                 self._health, exchange.method, exchange.raw_path, exchange.raw_query
             )
-        self._admit(exchange)
+        if not exchange.closes_connection:
+            exchange.ticket = self._queue.try_enter(exchange.started_s)
+        if exchange.ticket is None:
+            await self._admit_under_contention(exchange)
         if not exchange.is_for_website:
             exchange.is_for_control = s3_control.is_s3_control(exchange.raw_path, exchange.headers)
         if exchange.is_for_control:
@@ -272,7 +297,7 @@ class _S3Application:
             if exchange.raw_path.startswith(_SERVICE_KEYS_PATH):
                 await await_startup_version(self._context)
             return await self._serve_admin_api(exchange, target)
-        if target.bucket is None and _is_for_iam(exchange):
+        if target.bucket is None and is_iam_request(exchange):
             await await_startup_version(self._context)
             return await self._serve_iam_api(exchange, target)
         return await self._serve_s3_operation(exchange, target)
@@ -295,22 +320,22 @@ class _S3Application:
         if exchange.raw_path == admin.CLUSTER_STATUS_PATH:
             return True
         if exchange.headers.get(_CONSISTENCY) == "local":
-            return self._context.settings.offers_local_reads and not _is_for_iam(exchange)
+            return self._context.settings.offers_local_reads and not is_iam_request(exchange)
         if not bucket_name or not self._context.peer_regions:
             return False
         bucket = self._context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
         return bucket is not None and placement_of(bucket).consistency == "Local"
 
-    def _admit(self, exchange: Exchange) -> None:
-        """Admits a request, or raises SlowDown if the request or connection limit is exceeded."""
-        is_over_limit = self._in_flight_count >= self._context.settings.requests_in_flight_max
-        if is_over_limit or exchange.closes_connection:
-            exchange.operation = "Shed"
+    async def _admit_under_contention(self, exchange: Exchange) -> None:
+        """Waits for the request's turn, or raises SlowDown."""
+        try:
+            exchange.ticket = await self._contended.admit(exchange)
+        except SlowDown:
+            # Shed requests are not counted, although draining their bodies also takes time.
+            exchange.operation = SHED_OPERATION
             exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
-            raise SlowDown
-        # Shed requests are not counted, although draining their bodies also takes time.
-        self._in_flight_count += 1
-        exchange.is_admitted = True
+            raise
+        self._forget_attempt(exchange)
 
     async def _serve_website(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Serves a page of a bucket's website."""
@@ -393,6 +418,8 @@ class _S3Application:
             epoch = put_guard.epoch if put_guard else context.index.read(authorization_epoch)
         authenticated = authenticate(context, signed, exchange.received_ms, exchange.host_bucket)
         exchange.access_key_id = authenticated.access_key_id
+        if exchange.ticket is not None:
+            self._queue.identify(exchange.ticket, authenticated.requester.share_name)
         if authenticated.access_key_id:
             exchange.requester_id = authenticated.requester.logged_name
         if signed.raw_query:
@@ -455,8 +482,9 @@ class _S3Application:
             self._check_expected_owner(exchange.headers[_EXPECTED_OWNER], target)
         request = self._request(exchange, target, query, exchange.headers, signer, NO_BODY)
         response = await listen(exchange, request, self._context)
-        self._in_flight_count -= exchange.is_admitted
-        exchange.is_admitted = False
+        if exchange.ticket is not None:
+            self._queue.leave(exchange.ticket)
+            exchange.ticket = None
         return response
 
     async def _resolve_keys(
@@ -610,11 +638,4 @@ class _S3Application:
 
 
 def _is_sts_without_quorum(exchange: Exchange) -> bool:
-    return exchange.raw_query in iam.QUERIES_WITHOUT_QUORUM and _is_for_iam(exchange)
-
-
-def _is_for_iam(exchange: Exchange) -> bool:
-    """Returns whether the method and the query have the form of an IAM or STS request."""
-    if exchange.method == "POST":
-        return not exchange.raw_query or b"&Action=" in b"&" + exchange.raw_query
-    return exchange.method == "GET" and iam.is_sts_query(exchange.raw_query)
+    return exchange.raw_query in iam.QUERIES_WITHOUT_QUORUM and is_iam_request(exchange)

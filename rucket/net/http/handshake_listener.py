@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import nullcontext
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -25,6 +26,10 @@ if TYPE_CHECKING:
 
     from rucket.model.client_address import Network
     from rucket.net.http.connection import ConnectionOwner
+    from rucket.net.http.early_refusal import EarlyRefusal
+
+_ACCEPT_BATCH_SIZE: Final = 512
+"""Enough to empty the listen queue even when load has slowed the event loop down."""
 
 _HTTP_TO_TLS: Final = "This port serves TLS, but the client sent plain HTTP: use https://."
 
@@ -52,8 +57,10 @@ class HandshakeListener:
         listener: socket.socket,
         proxies: Sequence[Network],
         connection_type: Callable[[ConnectionOwner], Connection] = Connection,
+        early_refusal: EarlyRefusal | None = None,
     ) -> None:
         self._connection_type = connection_type
+        self._early_refusal = early_refusal
         self._owner = owner
         self.context = context
         self._proxies = proxies
@@ -61,7 +68,7 @@ class HandshakeListener:
         self._tasks: set[asyncio.Task[None]] = set()
         self._handshakes: dict[Connection, asyncio.Task[None]] = {}
         self._is_closed = False
-        self._acceptor = Acceptor(listener, self._on_accept)
+        self._acceptor = Acceptor(listener, self._on_accept, _ACCEPT_BATCH_SIZE)
 
     def close(self) -> None:
         """Stops accepting and cancels the handshakes in progress. Closing twice is harmless."""
@@ -74,6 +81,8 @@ class HandshakeListener:
             self._owner.closed(connection)
 
     def _on_accept(self, client: socket.socket) -> None:
+        if self._early_refusal is not None and self._early_refusal.has_refused(client):
+            return
         connection = self._connection_type(self._owner)
         if not self._owner.opened(connection):
             client.close()
@@ -92,7 +101,8 @@ class HandshakeListener:
         self._handshakes[connection] = task
         timeout_s = self._owner.limits.head_timeout_s
         try:
-            async with asyncio.timeout(timeout_s):
+            has_handshake = self.context is not None or self._proxies
+            async with asyncio.timeout(timeout_s) if has_handshake else nullcontext():
                 consumed = (
                     await self._read_proxy_header(connection, client) if self._proxies else b""
                 )

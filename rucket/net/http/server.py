@@ -8,6 +8,7 @@ import socket
 from typing import TYPE_CHECKING, Final
 
 from rucket.net.http.connection import Connection
+from rucket.net.http.early_refusal import EarlyRefusal
 from rucket.net.http.handshake_listener import HandshakeListener
 from rucket.net.http.response_head import DateHeader
 
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.net.http.limits import HttpLimits
     from rucket.net.http.request_body import BufferBudget
     from rucket.net.http.request_head import MalformedRequestError
-    from rucket.ports.asgi import Application, HeaderPairs
+    from rucket.ports.asgi import Application, EarlyRefusals, HeaderPairs
     from rucket.ports.clock import Clock
 
 CHECK_INTERVAL_S: Final = 0.1
@@ -33,7 +34,7 @@ OVERFLOW_CONNECTIONS_MAX: Final = 256
 WRONG_PROTOCOL_LOG_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines about clients that use the wrong protocol."""
 
-_BACKLOG = 1024
+_BACKLOG = 4096
 
 _logger = logging.getLogger(__name__)
 
@@ -65,7 +66,7 @@ class HttpServer:
         # Both dictionaries are in order of arrival.
         self._connections: dict[Connection, None] = {}
         self._over_limit: dict[Connection, None] = {}
-        self._listener: asyncio.Server | HandshakeListener | None = None
+        self._listener: HandshakeListener | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._suppressed_until_s = 0.0
         self._is_stopping = False
@@ -77,6 +78,7 @@ class HttpServer:
         port: int,
         tls: ssl.SSLContext | None = None,
         proxies: Sequence[Network] = (),
+        refusals: EarlyRefusals | None = None,
     ) -> tuple[str, int]:
         """Starts serving. Other processes may listen on the same port.
 
@@ -85,6 +87,7 @@ class HttpServer:
             port: the port, or 0 for any free port.
             tls: the TLS context for HTTPS.
             proxies: the networks whose connections may start with a PROXY header.
+            refusals: refuses requests cheaply under overload. Unused with TLS or proxies.
 
         Returns:
             The bound address.
@@ -92,29 +95,25 @@ class HttpServer:
         Raises:
             OSError: the address cannot be bound.
         """
-        if tls is None and not proxies:
-            loop = asyncio.get_running_loop()
-            self._listener = await loop.create_server(
-                lambda: self.connection_type(self), host, port, backlog=_BACKLOG, reuse_port=True
-            )
-            address = self._listener.sockets[0].getsockname()
-        else:
-            sock = socket.create_server(
-                (host, port),
-                family=socket.AF_INET6 if ":" in host else socket.AF_INET,
-                backlog=_BACKLOG,
-                reuse_port=True,
-            )
-            sock.settimeout(0)
-            address = sock.getsockname()
-            self._listener = HandshakeListener(self, tls, sock, proxies, self.connection_type)
+        # The event loop's own server accepts only one connection per iteration. The clients of a
+        # busy server would wait in the listen queue, where they cannot be prioritized or refused.
+        sock = socket.create_server(
+            (host, port),
+            family=socket.AF_INET6 if ":" in host else socket.AF_INET,
+            backlog=_BACKLOG,
+            reuse_port=True,
+        )
+        sock.settimeout(0)
+        address = sock.getsockname()
+        is_plain = tls is None and not proxies
+        early = EarlyRefusal(refusals, sock) if refusals is not None and is_plain else None
+        self._listener = HandshakeListener(self, tls, sock, proxies, self.connection_type, early)
         return address[0], address[1]
 
     def set_tls_context(self, tls: ssl.SSLContext) -> None:
         """Uses the given TLS context for new connections."""
-        assert isinstance(self._listener, HandshakeListener), (
-            "the server must be listening with TLS"
-        )
+        assert self._listener is not None, "the server must be listening"
+        assert self._listener.context is not None, "the server must be listening with TLS"
         self._listener.context = tls
 
     async def stop(self, timeout_s: float) -> None:

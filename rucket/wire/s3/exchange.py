@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
+    from rucket.service.overload.admission_queue import Ticket
     from rucket.wire.s3.protocol.operation import S3Response
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
@@ -60,7 +61,7 @@ class Exchange:
         response_bytes: the number of body bytes sent so far.
         discarded_bytes_max: how much of an unwanted body is drained, so that the client sees the
             response.
-        is_admitted: whether the request counts as in flight.
+        ticket: set while the request counts as in flight.
         is_for_control: whether the request is for the S3 Control API.
         is_for_website: whether the request is for a website page instead of the S3 API.
         host_bucket: the bucket in the Host header. Empty for a path-style request.
@@ -87,7 +88,7 @@ class Exchange:
     form_key = ""
     response_bytes = 0
     discarded_bytes_max = DISCARDED_BYTES_MAX
-    is_admitted = False
+    ticket: Ticket | None = None
     is_for_control = False
     is_for_website = False
     host_bucket = ""

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.model.records import Checksum
-    from rucket.ports.asgi import Receive
+    from rucket.ports.asgi import Message, Receive
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceSettings
@@ -154,6 +154,22 @@ class IncomingBytes:
         self._remaining_s += size_bytes / self._settings.body_bytes_per_s_min
         self.has_ended = not message["more_body"]
         return data
+
+    async def peek_all(self) -> bytes:
+        """Reads a short body, which the next call of `read` returns again.
+
+        Raises:
+            RequestTimeout, IncompleteBody: see `read`.
+        """
+        data = bytearray()
+        while not self.has_ended:
+            data += await self.read()
+
+        async def replay() -> Message:
+            return {"type": "http.request", "body": data, "more_body": False}
+
+        self._receive, self.has_ended, self.received_bytes = replay, False, 0
+        return bytes(data)
 
     @property
     def has_unread_bytes(self) -> bool:

@@ -1,0 +1,1 @@
+"""Protects a gateway from overload, and its users from each other."""

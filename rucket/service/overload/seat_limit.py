@@ -1,0 +1,64 @@
+"""Decides how many requests a gateway works on at a time.
+
+More concurrency helps only while the CPU has spare time. The limit therefore grows while requests
+wait and the CPU is not the bottleneck, so slow clients, slow disks and elections build no queue.
+While the CPU is the bottleneck, the limit shrinks to the number of requests that complete within a
+target time. The remaining requests wait in `AdmissionQueue`, where they can be reordered and shed.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+
+class Pace(NamedTuple):
+    """How much work a gateway starts at a time while its CPU is the bottleneck.
+
+    Attributes:
+        work_s: The time in which the started requests should complete.
+        seats_min: The lowest limit, however slowly the requests complete.
+    """
+
+    work_s: float
+    seats_min: int
+
+
+CALM: Final = Pace(0.25, 64)
+"""Ordinary load, which should never wait."""
+
+FLOODED: Final = Pace(0.25, 16)
+"""A flood from a single user, where throughput matters most."""
+
+CONTENDED: Final = Pace(0.01, 2)
+"""Heavy load from several users. A light user's request competes with all the started work."""
+
+_SHRINK_FACTOR: Final = 0.7
+_RATE_WEIGHT: Final = 0.3
+
+
+class SeatLimit:
+    """The adaptive limit.
+
+    Attributes:
+        seats: The current limit.
+    """
+
+    def __init__(self) -> None:
+        self.seats = CALM.seats_min
+        self._completed_per_s = 0.0
+
+    def adjust(
+        self, pace: Pace, completed_per_s: float, demand: int, *, is_cpu_bound: bool
+    ) -> None:
+        """Adapts the limit to the last interval.
+
+        Args:
+            demand: The number of requests that have a seat or are waiting for one.
+        """
+        self._completed_per_s += _RATE_WEIGHT * (completed_per_s - self._completed_per_s)
+        lowest = max(pace.seats_min, round(self._completed_per_s * pace.work_s))
+        if is_cpu_bound:
+            seats = int(self.seats * _SHRINK_FACTOR)
+        else:
+            seats = 2 * self.seats if demand > self.seats else min(self.seats, 2 * demand)
+        self.seats = max(lowest, seats)

@@ -1,0 +1,87 @@
+"""Builds the SlowDown response for a raw request from a user whose queue is full."""
+
+from __future__ import annotations
+
+import base64
+import re
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import SlowDown
+from rucket.wire.http.timestamps import format_http_date
+from rucket.wire.s3.protocol.error_document import render
+from rucket.wire.s3.protocol.request_observer import RequestReport
+
+if TYPE_CHECKING:
+    from rucket.service.context import GatewayContext
+    from rucket.wire.request_admission import ContendedAdmission
+    from rucket.wire.s3.protocol.request_observer import RequestObserver
+
+SHED_OPERATION: Final = "Shed"
+
+_UPLOAD: Final = re.compile(rb"PUT (/(?!_|minio/|v20180820/)[!-~]+) HTTP/1\.1\r\n")
+"""Excludes the admin and S3 Control APIs, which have their own error formats."""
+
+_AUTHORIZATION: Final = b"\r\nauthorization: "
+_HEAD: Final = (
+    "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/xml\r\nretry-after: 1\r\n"
+    "x-amz-request-id: {}\r\nx-amz-id-2: {}\r\nserver: Rucket\r\ndate: {}\r\n"
+    "content-length: {}\r\nconnection: close\r\n\r\n"
+)
+
+
+class UploadRefusals:
+    """Implements `EarlyRefusals` for uploads that wait for ``100 Continue``.
+
+    Other requests are left to the application, which refuses them without closing the connection.
+    """
+
+    def __init__(
+        self, context: GatewayContext, admission: ContendedAdmission, observer: RequestObserver
+    ) -> None:
+        self._context = context
+        self._admission = admission
+        self._observer = observer
+        self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+
+    @property
+    def is_shedding(self) -> bool:
+        """See `EarlyRefusals.is_shedding`."""
+        return self._admission.is_shedding
+
+    def response_to(self, data: bytes, remote: str) -> bytes | None:
+        """See `EarlyRefusals.response_to`."""
+        lowercase, upload = data.lower(), _UPLOAD.match(data)
+        start = lowercase.find(_AUTHORIZATION)
+        if (
+            upload is None
+            or start < 0
+            or data.find(b"\r\n\r\n") != len(data) - len(b"\r\n\r\n")
+            or b"\r\nexpect: 100-continue\r\n" not in lowercase
+            or b"\r\norigin:" in lowercase  # A browser needs the bucket's CORS headers.
+        ):
+            return None
+        credential = data[start + len(_AUTHORIZATION) : data.find(b"/", start)].decode("latin-1")
+        context = self._context
+        if not self._admission.is_refusing(credential, context.clock.monotonic_s()):
+            return None
+        target, now_ms = upload[1].decode(), context.clock.wall_ms()
+        request_id = context.random.token_bytes(8).hex().upper()
+        body = render(SlowDown(), target.partition("?")[0], request_id, self._host_id)
+        self._observer.finished(
+            RequestReport(
+                finished_ms=now_ms,
+                request_id=request_id,
+                remote=remote,
+                access_key_id="",
+                operation=SHED_OPERATION,
+                method="PUT",
+                target=target,
+                status=503,
+                error_code=SlowDown.code,
+                request_bytes=0,
+                response_bytes=len(body),
+                duration_s=0.0,
+            )
+        )
+        head = _HEAD.format(request_id, self._host_id, format_http_date(now_ms), len(body))
+        return head.encode() + body

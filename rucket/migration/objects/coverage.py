@@ -26,6 +26,16 @@ def vanished_advice(destination: str) -> str:
     )
 
 
+def uncovered_report(old: str, new: str, text: str, options: Options) -> BucketReport:
+    """Names a bucket with a warning, or in the last pass with an error."""
+    report = BucketReport(old, new, is_covered=False)
+    if options.finishes:
+        report.error = text
+    else:
+        report.warn(text[0].upper() + text[1:])
+    return report
+
+
 async def uncovered_buckets(
     source: S3Connection, target: S3Connection, covered: Mapping[str, str], options: Options
 ) -> list[BucketReport]:
@@ -37,12 +47,7 @@ async def uncovered_buckets(
     reports = []
 
     def add(old: str, new: str, text: str) -> None:
-        report = BucketReport(old, new, is_covered=False)
-        if options.finishes:
-            report.error = text
-        else:
-            report.warn(text[0].upper() + text[1:])
-        reports.append(report)
+        reports.append(uncovered_report(old, new, text, options))
 
     async def check(name: str) -> None:
         bucket = TargetBucket(target, name)

@@ -117,7 +117,7 @@ def _parse_entry(key: str, entry: Element, namespace: str, kind: str) -> Listed:
         raise ValueError("'Size'" if key else "'Key'")
     return Listed(
         key,
-        text(f"{namespace}VersionId") or NULL_VERSION,
+        NULL_VERSION if kind == "Contents" else text(f"{namespace}VersionId") or NULL_VERSION,
         max(0, parse_time_ms(text(f"{namespace}LastModified", ""))),
         text(f"{namespace}IsLatest", "true").strip().lower() == "true",
         is_marker,

@@ -14,10 +14,10 @@ from urllib.parse import urlsplit
 from rucket.migration.objects.bucket_losses import bucket_losses
 from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError, TransientError
-from rucket.migration.objects.coverage import uncovered_buckets
+from rucket.migration.objects.coverage import uncovered_buckets, uncovered_report
 from rucket.migration.objects.downtime import Downtime
 from rucket.migration.objects.inventory import open_inventory
-from rucket.migration.objects.listing import NULL_VERSION, Listed
+from rucket.migration.objects.listing import ADDED_MARKER_PREFIX, NULL_VERSION, Listed
 from rucket.migration.objects.preparation import begin_pass
 from rucket.migration.objects.report import BucketReport
 from rucket.migration.objects.source import ChangedError, SourceBucket, UncopyableError
@@ -87,7 +87,7 @@ class ObjectImport:
             return await uncovered_buckets(self.source, self.target, buckets, self.options)
         except OperatingError as error:
             text = f"cannot check for buckets that have vanished from the source: {error}"
-            return [BucketReport("*", "*", error=text, is_covered=False)]
+            return [uncovered_report("*", "*", text, self.options)]
 
 
 class _Expected(NamedTuple):
@@ -279,6 +279,8 @@ class _BucketPass:
                 listed = pair.listed
                 if listed.is_delete_marker:
                     report.delete_markers += 1
+                    if listed.version_id.startswith(ADDED_MARKER_PREFIX):
+                        report.warn("Deleted keys got a delete marker that the source lacks", 1)
                 else:
                     report.versions += 1
                     report.size_bytes += listed.size_bytes

@@ -132,8 +132,10 @@ class Survey:
 
     def _add_markers(self) -> None:
         """Keeps a key deleted if the source lists only noncurrent versions of it."""
+        if not (self._listing.lacks_markers or View.CURRENT in self._second):
+            return  # Nothing confirms the deletion, and the source may never set IsLatest.
         for newest in self._views.deleted_without_marker():
-            if not newest.is_delete_marker:
+            if not (newest.is_delete_marker or self._views.is_unsettled(newest.key)):
                 name = (ADDED_MARKER_PREFIX + newest.version_id)[:_VERSION_ID_CHARACTERS_MAX]
                 marker = Listed(newest.key, name, newest.modified_ms, is_delete_marker=True)
                 self._views.add(View.FIRST, [marker])
@@ -269,7 +271,7 @@ class Survey:
             versions = views.entries(View.FIRST, key)
             latest = next((each for each in versions if each.etag == shown.etag), None)
         expected = None if latest is None or latest.is_delete_marker else latest.etag
-        if expected == (shown and shown.etag):
+        if latest is not None and expected == (shown and shown.etag):
             return
         if await self._listing.current_etag(key, is_empty=True) != expected:
             raise _UnsettledError("the listed versions do not match the key's current object")

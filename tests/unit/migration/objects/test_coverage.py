@@ -3,6 +3,7 @@
 import pytest
 
 from rucket.migration.objects.source_listing import list_buckets
+from rucket.ports.http_peer import PeerLostError
 from tests.unit.migration.objects.stores import error
 
 
@@ -81,3 +82,16 @@ async def test_current_only_never_deletes_a_copied_history(stores):
 
     assert "--current-only would delete" in report.error
     assert await stores.history() == stores.source.history()
+
+
+@pytest.mark.parametrize("finishes", [False, True])
+async def test_a_failed_search_for_vanished_buckets_stops_only_the_last_pass(stores, finishes):
+    def refuse(target):
+        if target.startswith("/?"):
+            raise PeerLostError("lost")
+
+    stores.after_request = refuse
+    data, others = await _run_store(stores, finishes=finishes)
+
+    assert (bool(others.error), bool(others.warnings)) == (finishes, not finishes)
+    assert not data.finished

@@ -162,3 +162,16 @@ async def test_a_key_that_google_has_deleted_stays_deleted(stores):
         ("gone", "v2", b"2"),
         ("gone", "v1", b"1"),
     ]
+
+
+@pytest.mark.parametrize(
+    "response", [error(501, "NotImplemented"), (200, {}, b"<ListBucketResult/>")]
+)
+async def test_a_key_without_a_latest_version_is_not_deleted_without_proof(stores, response):
+    stores.source.put("a")
+    stores.source.alter = lambda _, query, sent: (
+        response if "list-type" in query else (*sent[:2], sent[2].replace(b"t>True", b"t>False"))
+    )
+    await stores.run()
+
+    assert await stores.history() == stores.source.history()

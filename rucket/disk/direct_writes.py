@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     from rucket.ports.disk import Buffer
 
-PAGE_SIZE_BYTES: Final = 4096
-"""The direct I/O alignment for offsets, sizes and addresses. It is large enough for any device."""
+PAGE_SIZE_BYTES: Final = mmap.PAGESIZE
+"""The direct I/O alignment for offsets, sizes and addresses. Some ARM64 kernels use 64 KiB."""
 
 DIRECT_SIZE_BYTES_MIN: Final = 512 * 1024
 """The minimum size of a direct write.

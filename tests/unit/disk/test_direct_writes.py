@@ -3,6 +3,7 @@
 import ctypes
 import mmap
 import os
+import runpy
 from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rucket.disk import direct_writes
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,
     PAGE_SIZE_BYTES,
@@ -166,3 +168,9 @@ def test_pieces_come_in_order_and_whole(data: bytes, cuts: list[float], takes: l
         taken += got[: len(got) // 2]
     assert taken + b"".join(pieces.take(pieces.size_bytes)) == data
     assert pieces.size_bytes == 0
+
+
+def test_the_alignment_is_the_page_size_of_the_kernel(monkeypatch):
+    monkeypatch.setattr(mmap, "PAGESIZE", 65_536)
+
+    assert runpy.run_path(direct_writes.__file__)["PAGE_SIZE_BYTES"] == 65_536

@@ -37,6 +37,11 @@ CHECK_INTERVAL_S: Final = 2.0
 WAIT_S_MAX: Final = 5.0
 """How long to wait for a quorum. This allows enough time for a leader election."""
 
+CAUGHT_UP_S: Final = 1.0
+"""A node has caught up once a read barrier completes within this time."""
+
+_PROBE_WAIT_S: Final = 0.5
+
 
 class _SharedCheck:
     """A health check shared by concurrent requests. Errors and timeouts count as failures."""
@@ -79,7 +84,7 @@ class HealthChecks:
 
     async def is_ready(self) -> bool:
         """Returns whether a load balancer should send requests to this node."""
-        if self._quorum is not None and not self._quorum.has_quorum():
+        if self._quorum is not None and not await self._quorum.has_quorum():
             return False
         if self._capacity is not None and not self._capacity.is_healthy():
             return False
@@ -201,33 +206,34 @@ class QuorumHealth:
 
     A node may receive the leader's messages while its own are dropped, or may be cut off from the
     leader even though its data is intact. Such a node would appear ready while its clients time
-    out. Each readiness probe therefore starts a read barrier. The probe does not wait for the
-    barrier, because a leader election also takes time and is no reason to send clients elsewhere.
+    out. Each readiness probe therefore starts a read barrier.
+
+    A node that has just started or lost its quorum may have much to catch up on, and its reads
+    would wait for that. It is ready only after a barrier has completed quickly. From then on, a
+    barrier may take longer, because a leader election is no reason to send clients elsewhere.
     """
 
     def __init__(self, cluster: Cluster, tasks: Tasks, clock: Clock) -> None:
         self._cluster = cluster
-        self._tasks = tasks
         self._clock = clock
-        self._requested_s: float | None = None
-        self._has_failed = False
+        self._barrier = SharedWork(tasks, "region-pulse", self._run_barrier)
+        self._requested_s = 0.0
+        self._has_caught_up = False
 
-    def has_quorum(self) -> bool:
-        """Returns whether a quorum has responded recently, and starts a new barrier if none is
-        running.
-        """
-        now_s = self._clock.monotonic_s()
-        if self._requested_s is None:
-            self._requested_s = now_s
-            self._tasks.spawn(self._run_barrier(), "region-pulse")
-        return not self._has_failed and now_s - self._requested_s < WAIT_S_MAX
+    async def has_quorum(self) -> bool:
+        """Returns whether reads are served promptly, and starts a barrier if none is running."""
+        if not self._barrier.is_running:
+            self._requested_s = self._clock.monotonic_s()
+            self._barrier.start()
+        if not self._has_caught_up:
+            return await self._barrier.wait(_PROBE_WAIT_S) and self._has_caught_up
+        return self._clock.monotonic_s() - self._requested_s < WAIT_S_MAX
 
     async def _run_barrier(self) -> None:
         try:
             await self._cluster.read_barrier()
         except OperatingError:
-            self._has_failed = True
+            self._has_caught_up = False
         else:
-            self._has_failed = False
-        finally:
-            self._requested_s = None
+            limit_s = WAIT_S_MAX if self._has_caught_up else CAUGHT_UP_S
+            self._has_caught_up = self._clock.monotonic_s() - self._requested_s < limit_s

@@ -10,10 +10,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.log.outage_reports import report_outages
 from rucket.daemon import database_node
+from rucket.daemon.data_directory_watch import require_working, watch_data_directory
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.version_upgrade import (
     KnownVersions,
@@ -32,6 +34,7 @@ from rucket.datadir.damaged_metadata import (
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.recovery.full_recovery import run_full_check
+from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemRandom
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.index_flushing import run_index_flusher, try_flush
@@ -55,6 +58,23 @@ async def main(
 ) -> None:
     """Serves the gateways until the stop signal is set."""
     os.umask(0o077)
+    if not settings.cluster.is_enabled:
+        await _main(settings, row_versions, stop, notify_ready)
+        return
+    # However this process ends after a disk failure, its successor stops the server here.
+    require_working(settings.storage.directory)
+    with closing(AsyncioTasks(1)) as tasks:
+        watching = watch_data_directory(tasks, settings.storage.directory, stop.set)
+        watch = tasks.spawn(watching, "data-directory")
+        try:
+            await _main(settings, row_versions, stop, notify_ready)
+        finally:
+            watch.cancel()
+
+
+async def _main(
+    settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
+) -> None:
     if settings.database.is_enabled:
         await database_node.main(settings, row_versions, stop, notify_ready)
         return

@@ -505,6 +505,14 @@ def _print_change(response: dict[str, Any], outcome: str, output: Format) -> Non
         typer.echo(f"nothing was changed. This operation would move {share}")
     else:
         typer.echo(f"{response['name']} {outcome}, and {share} will move")
+    if plan := response.get("reencoding"):
+        verb = "would" if response["is_planned"] else "will"
+        typer.echo(
+            f"in addition, the leader {verb} re-encode all objects and parts of "
+            f"{plan['from_bytes'] / 2**20:g} MiB or more from {plan['current']} to "
+            f"{plan['wanted']}. This reads and rewrites up to 100% of the data "
+            f"({plan['size_bytes_max'] / 2**30:.1f} GiB)"
+        )
 
 
 def _format_clock_offset(member: dict[str, Any]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from rucket.cluster.blobs.replicated_blobs import DEFAULT_REDUNDANCY, Redundancy
 from rucket.model.compatibility import LIKE_S3, BucketCompatibility
 from rucket.model.declared_items import DeclaredItems
 from rucket.model.storage_classes import STORAGE_CLASSES
@@ -229,6 +230,7 @@ class GatewayContext(ServiceContext):
         monitoring: The status and history that each node records.
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
             The call is blocking.
+        redundancy: How a cluster stores new blobs.
         has_free_space: Returns whether the data directory has space for the metadata of new
             objects. The call is blocking.
         has_declared_state: Returns True once the node's readiness no longer depends on the
@@ -239,5 +241,6 @@ class GatewayContext(ServiceContext):
     jobs: Jobs | None = None
     monitoring: Monitoring | None = None
     is_full_unlike_peers: Callable[[], bool] | None = None
+    redundancy: Redundancy = DEFAULT_REDUNDANCY
     has_free_space: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)

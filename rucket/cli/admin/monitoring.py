@@ -42,6 +42,7 @@ def status(
             "state": overview["state"],
             "problems": str(sum(each["is_confirmed"] for each in overview["problems"])),
             "lag": ", ".join(lags),
+            "usable": _describe_usable(overview.get("usable")),
         }
     )
     columns: dict[str, Column] = {
@@ -56,6 +57,15 @@ def status(
     }
     typer.echo()
     print_table(overview["nodes"], columns)
+
+
+def _describe_usable(usable: dict[str, Any] | None) -> str:
+    if usable is None:
+        return ""
+    return (
+        f"{usable['total_bytes'] / _GIB:.1f} GiB of large objects, with "
+        f"{usable['free_bytes'] / _GIB:.1f} GiB free until {usable['limiting_node']} is full"
+    )
 
 
 @app.command()

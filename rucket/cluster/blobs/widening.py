@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.capacity import is_wider
 from rucket.cluster.erasure import Profile
 from rucket.model.errors import DeviceError
 from rucket.store.blobs.blob_ids import coding_of
@@ -78,10 +79,8 @@ class WideningPolicy:
         if wanted is None or extent.size_bytes < self._redundancy.fragments_from_bytes:
             return False
         coding = coding_of(extent.blob_id)
-        current = (
-            Profile(1, self._map.policy.replica_count - 1) if coding is None else Profile(*coding)
-        )
-        return wanted > current and wanted.parity_count >= current.parity_count
+        current = None if coding is None else Profile(*coding)
+        return is_wider(wanted, current, self._map.policy.replica_count)
 
     def has_capacity(self) -> bool:
         """See `Widening.has_capacity`."""

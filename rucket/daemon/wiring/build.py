@@ -350,6 +350,7 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
         open_log=partial(open_log, settings),
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
+        redundancy=settings.cluster.redundancy,
         has_free_space=partial(has_free_space, OsDisk(), directory.root),
         has_declared_state=DECLARATIONS.allows_readiness,
         is_full_unlike_peers=None

@@ -19,6 +19,7 @@ from rucket.model.feature_versions import ABSENCE_VERSION
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE, MemberView, NodeWork
 from rucket.ports.index import Table
+from rucket.service.admin.capacity import Reencoding, reencoding_for
 from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
 from rucket.service.admin.upgrades import upgrade_of
@@ -99,12 +100,14 @@ class Change(msgspec.Struct, frozen=True):
         moved_share: The fraction of all stored data that has to move.
         is_planned: Whether this was a dry run.
         is_there: Whether the node is reachable. An unreachable node cannot leave gracefully.
+        reencoding: The rewrite that follows in addition to the move, if there is one.
     """
 
     name: str
     moved_share: float
     is_planned: bool
     is_there: bool = True
+    reencoding: Reencoding | None = None
 
 
 class Rebalance(msgspec.Struct, frozen=True):
@@ -254,6 +257,7 @@ async def add_node(
             )
     new_node = ClusterNode(name, str(bind_address), may_vote=may_vote)
     share = repair_backlog.moved_share([*present.values(), new_node])
+    reencoding = reencoding_for(context, [*present.values(), new_node])
     if not is_planned:
         command = ChangeClusterNode(
             new_commit_id(context),
@@ -263,7 +267,7 @@ async def add_node(
             state=NodeState.MEMBER,
         )
         committed(await context.commits.commit(command))
-    return Change(name, share, is_planned)
+    return Change(name, share, is_planned, reencoding=reencoding)
 
 
 def _share_a_port(bind_address: BindAddress, node: ClusterNode) -> bool:
@@ -321,9 +325,10 @@ async def remove_node(
         if not is_planned:
             await _claim_removal(context, present[name], departed)
     share = repair_backlog.moved_share(remaining)
+    reencoding = reencoding_for(context, remaining)
     if not is_planned:
         await _set_state(context, name, NodeState.GONE if is_lost else NodeState.LEAVING)
-    return Change(name, share, is_planned, name in reachable)
+    return Change(name, share, is_planned, name in reachable, reencoding)
 
 
 def _departed(context: GatewayContext) -> dict[str, NodeState]:

@@ -16,6 +16,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE
 from rucket.ports.monitoring import NodeStatus, Severity
+from rucket.service.admin.capacity import UsableCapacity, usable_capacity
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
@@ -96,6 +97,7 @@ class Overview(msgspec.Struct, frozen=True):
         missing_blobs: The under-replicated blobs that the responding nodes have counted.
         regions: The status of replication to each of the other regions.
         target_lag_s: The bucket replication lag of each target.
+        usable: What the cluster can store, or None on a single server or if that is unknown.
     """
 
     region: str
@@ -111,6 +113,7 @@ class Overview(msgspec.Struct, frozen=True):
     regions: tuple[OtherRegionView, ...]
     target_lag_s: dict[str, float]
     problems: tuple[Problem, ...]
+    usable: UsableCapacity | None = None
 
 
 async def get_overview(context: GatewayContext) -> Overview:
@@ -156,6 +159,7 @@ async def get_overview(context: GatewayContext) -> Overview:
         regions=regions,
         target_lag_s=lags,
         problems=problems,
+        usable=await usable_capacity(context, {it.name: it.devices for it in nodes if it.devices}),
     )
 
 

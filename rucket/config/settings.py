@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
-import os
 import re
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
@@ -24,6 +23,7 @@ from rucket.config.cluster import ClusterSettings
 from rucket.config.console import ConsoleSettings
 from rucket.config.database import DatabaseSettings
 from rucket.config.declare import DeclareSettings
+from rucket.config.default_sizes import WORKERS_MAX, buffer_bytes, default_workers
 from rucket.config.events import EventSettings
 from rucket.config.geo import GeoSettings
 from rucket.config.notifications import NotificationSettings
@@ -173,12 +173,6 @@ def _email(text: str) -> str:
     return text
 
 
-def _usable_cores() -> int:
-    if not hasattr(os, "sched_getaffinity"):  # The admin commands also load settings on macOS.
-        return os.cpu_count() or 1
-    return len(os.sched_getaffinity(0))
-
-
 _PORT_MAX = 65535
 
 
@@ -191,7 +185,8 @@ class ServerSettings(Section):
     Attributes:
         bind: host and port for the S3 and admin APIs. To use an address other than loopback, you
             must set your own `auth.secret_key`.
-        workers: number of gateway processes. Default: the number of usable cores.
+        workers: number of gateway processes. Default: one for each core that the container may use,
+            and at most one for each 256 MiB of its memory beyond the first 192 MiB.
         profile: ``minio`` changes the defaults of other settings to suit
             applications that were written for MinIO. Explicit values take precedence.
             ``rucket server`` selects this profile.
@@ -236,7 +231,8 @@ class ServerSettings(Section):
         max_body_size_bytes: maximum size of a request body. Larger bodies get 400 EntityTooLarge.
         body_memory_bytes_max: memory per worker for large uploads and erasure-coded downloads, in
             addition to a few hundred KiB per request. When it is exhausted, data is transferred in
-            smaller chunks, and XML documents larger than 128 KiB get 503 SlowDown.
+            smaller chunks, and XML documents larger than 128 KiB get 503 SlowDown. The default is
+            lower if a worker has less than 1 GiB of the container's memory.
         aws_bucket_defaults: create buckets with the current AWS defaults: ACLs disabled
             (``BucketOwnerEnforced``), public access blocked and SSE-C blocked. Otherwise, new
             buckets accept ACLs and SSE-C and have no public access block. In both cases, a new
@@ -262,7 +258,7 @@ class ServerSettings(Section):
     """
 
     bind: str = "127.0.0.1:9000"
-    workers: int = Field(default_factory=_usable_cores, ge=1, le=256)
+    workers: int = Field(default_factory=default_workers, ge=1, le=WORKERS_MAX)
     profile: Literal["s3", "minio"] = "s3"
     region: Annotated[str, AfterValidator(_region)] = "us-east-1"
     any_region: bool = False
@@ -299,6 +295,13 @@ class ServerSettings(Section):
     @classmethod
     def _check_bind(cls, text: str) -> str:
         return str(parse_bind_address(text))
+
+    @model_validator(mode="after")
+    def _fit_default_memory(self) -> Self:
+        if "body_memory_bytes_max" not in self.model_fields_set:
+            size_bytes = buffer_bytes(BODY_MEMORY_BYTES_MAX, self.workers)
+            object.__setattr__(self, "body_memory_bytes_max", size_bytes)  # The model is frozen.
+        return self
 
     @model_validator(mode="after")
     def _check_hosts(self) -> Self:

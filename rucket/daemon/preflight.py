@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.daemon.process_control import raise_open_files_limit
 from rucket.daemon.tls_certificate import load_certificate
 from rucket.datadir.key_registry import KeyRegistry
+from rucket.devices.file_caches import FILES_PER_DEVICE_MAX, cached_files_max
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
     ConfigurationError,
@@ -130,12 +131,13 @@ def check_open_files(settings: Settings) -> None:
             "raise the hard limit (ulimit -Hn)"
         )
     needed = settings.server.max_connections + OPEN_FILES_OVERHEAD
-    if limit < max(OPEN_FILES_RECOMMENDED, needed):
+    device_count = len(settings.storage.devices) or 1
+    if limit < max(OPEN_FILES_RECOMMENDED, needed + cached_files_max(limit, device_count)):
         _log.warning(
             "the open file limit is low. Raise the hard limit (ulimit -Hn) or lower "
             "server.max_connections",
             limit=limit,
-            advised=max(OPEN_FILES_RECOMMENDED, needed),
+            advised=max(OPEN_FILES_RECOMMENDED, needed + FILES_PER_DEVICE_MAX * device_count),
         )
 
 

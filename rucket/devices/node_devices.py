@@ -16,6 +16,7 @@ from rucket.config.storage import PackedSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.host import SYSTEM_HOST, Host
+from rucket.devices.file_caches import open_segments_max
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError
@@ -169,7 +170,7 @@ def open_device(
     """Builds a device's blob store without any I/O.
 
     In a cluster, `is_placed_locally` is used to choose IDs that place new blobs on this node (see
-    `generate_token`). The memory for relocation maps is divided by `device_count`.
+    `generate_token`). The caches of relocation maps and open files are divided by `device_count`.
     """
     disk, random = host.open_disk(), host.random
     settings = packed or PackedSettings()
@@ -181,6 +182,7 @@ def open_device(
         settings.segment_size_bytes,
         deferred_sync,
         map_cache_size_bytes=CACHE_SIZE_BYTES_DEFAULT // device_count,
+        open_max=open_segments_max(device_count),
         lists_from_summaries=lists_from_summaries,
     )
     files = FileBlobs(disk, path, number, random, deferred_sync, is_placed_locally)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
@@ -28,7 +29,7 @@ from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
-from rucket.wire.internode.region_server import RegionsApp
+from rucket.wire.internode.region_server import IN_MEMORY_BYTES_MAX, RegionsApp
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -119,7 +120,9 @@ async def serve_regions(
     Args:
         s3: the application that handles forwarded client requests.
     """
-    application: Application = RegionsApp(context, s3)
+    application: Application = RegionsApp(
+        context, s3, buffer_bytes(IN_MEMORY_BYTES_MAX, settings.server.workers)
+    )
     if tracing is not None:
         application = tracing.trace_nodes(application, "answer region")
     return await serve_nodes(

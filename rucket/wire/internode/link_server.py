@@ -91,6 +91,7 @@ class LinkService:
         begin_span: starts a trace span for a request, as a child of the given remote span.
         fragments: serves streamed reads. If None, they are served as ordinary reads.
         measure_space: returns the free space to report in heartbeats. This call blocks.
+        memory_bytes_max: replaces `MEMORY_BYTES_MAX`.
 
     Attributes:
         reserved_bytes: the memory that is reserved for the pending requests and the unsent
@@ -104,7 +105,9 @@ class LinkService:
         begin_span: Callable[[str], Span] = lambda _: NO_SPAN,
         fragments: FragmentSource | None = None,
         measure_space: Callable[[], int] | None = None,
+        memory_bytes_max: int | None = None,
     ) -> None:
+        self.memory_bytes_max = memory_bytes_max or MEMORY_BYTES_MAX
         self._measure_space = measure_space
         self._is_measuring = False
         self._reported_space = 0
@@ -237,7 +240,7 @@ class ServedLink(ServingHandler):
         self._service.reserved_bytes += self._writer.queued_bytes - self._unsent_bytes
         self._unsent_bytes = self._writer.queued_bytes
         # A link without running work must be read, because only its next message can free memory.
-        is_full = self._service.reserved_bytes > MEMORY_BYTES_MAX
+        is_full = self._service.reserved_bytes > self._service.memory_bytes_max
         stream.set_reading(enabled=not (is_full and self._task_count))
         is_busy = self._task_count or self._uploads or self._writer.queued_bytes
         if self._is_stopping and not (is_busy or self._streamed_count):
@@ -332,7 +335,7 @@ class ServedLink(ServingHandler):
     def _start_streamed_read(self) -> bool:
         """Starts a read if memory allows. Reads wait until their replies can be sent."""
         service = self._service
-        if service.reserved_bytes > MEMORY_BYTES_MAX and self._task_count:
+        if service.reserved_bytes > service.memory_bytes_max and self._task_count:
             return False
         assert service.fragments is not None, "streamed reads are supported"
         read = self._next_streamed_read()

@@ -207,9 +207,13 @@ class RegionsApp:
 
     Args:
         s3: the application that handles forwarded client requests.
+        memory_bytes_max: replaces `IN_MEMORY_BYTES_MAX`.
     """
 
-    def __init__(self, context: ServiceContext, s3: Application) -> None:
+    def __init__(
+        self, context: ServiceContext, s3: Application, memory_bytes_max: int | None = None
+    ) -> None:
+        self._memory_bytes_max = memory_bytes_max or IN_MEMORY_BYTES_MAX
         self._context = context
         self._s3 = s3
         self._reserved_bytes = 0
@@ -263,7 +267,7 @@ class RegionsApp:
             raise _RefusedError(
                 HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "the request body is too large"
             )
-        if self._reserved_bytes and self._reserved_bytes + size_bytes > IN_MEMORY_BYTES_MAX:
+        if self._reserved_bytes and self._reserved_bytes + size_bytes > self._memory_bytes_max:
             raise _RefusedError(
                 HTTPStatus.SERVICE_UNAVAILABLE,
                 "the receiving node has reached its memory limit for incoming data",

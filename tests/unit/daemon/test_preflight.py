@@ -54,6 +54,7 @@ def test_few_open_files_are_complained_about() -> None:
     assert ran.stdout == "1000\n"
     assert "the open file limit is low" in ran.stderr
     assert "limit=1000" in ran.stderr
+    assert "advised=5184" in ran.stderr
 
 
 def test_enough_open_files_are_taken_in_silence() -> None:

@@ -67,7 +67,14 @@ class OpenMirror:
 class OpenMirrors:
     """Creates mirrors and caches their handles. All calls block."""
 
-    def __init__(self, disk: Disk, directory: MirrorDirectory, threads: Threads) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        directory: MirrorDirectory,
+        threads: Threads,
+        open_max: int = OPEN_MIRRORS_MAX,
+    ) -> None:
+        self._open_max = open_max
         self._disk = disk
         self._directory = directory
         self._threads = threads
@@ -89,7 +96,7 @@ class OpenMirrors:
         if mirror is not None:
             with self._lock:
                 mirror.is_cached = self._cached.setdefault(prefix, mirror) is mirror
-                oldest = list(self._cached.values())[:-OPEN_MIRRORS_MAX]
+                oldest = list(self._cached.values())[: -self._open_max]
             for each in oldest:
                 self.evict(each)
         return mirror

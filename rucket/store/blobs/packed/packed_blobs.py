@@ -37,7 +37,7 @@ from rucket.store.blobs.packed.directory import PackedDirectory
 from rucket.store.blobs.packed.packed_reader import DeletedError, PackedBlobReader
 from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 from rucket.store.blobs.packed.relocation_maps import CACHE_SIZE_BYTES_DEFAULT, RelocationMaps
-from rucket.store.blobs.packed.segment_files import SegmentFiles
+from rucket.store.blobs.packed.segment_files import OPEN_SEGMENTS_MAX, SegmentFiles
 from rucket.store.blobs.packed.segment_format import (
     RECORD_MAGIC,
     TOMBSTONE,
@@ -92,6 +92,7 @@ class PackedBlobs:
         deferred_sync: Performs deferred syncs. If None, finished blobs are synced immediately.
             Moved blobs are always synced immediately.
         map_cache_size_bytes: The memory for cached relocation maps.
+        open_max: How many idle segments stay open.
         lists_from_summaries: Whether listings use summaries. Otherwise, they read every header.
     """
 
@@ -105,6 +106,7 @@ class PackedBlobs:
         deferred_sync: DeferredSync | None = None,
         *,
         map_cache_size_bytes: int = CACHE_SIZE_BYTES_DEFAULT,
+        open_max: int = OPEN_SEGMENTS_MAX,
         lists_from_summaries: bool = False,
     ) -> None:
         self.disk = ports.disk
@@ -120,7 +122,8 @@ class PackedBlobs:
         self.clock = clock
         self._deferred_sync = deferred_sync
         self.writer = SegmentWriter(ports, self.directory, device_number, segment_size_bytes)
-        self._files = SegmentFiles(ports.disk, self.directory, ports.threads)
+        self.open_max = open_max
+        self._files = SegmentFiles(ports.disk, self.directory, ports.threads, open_max)
         self._pager = Pager(self.walk_ids)
 
     def prepare(self) -> None:

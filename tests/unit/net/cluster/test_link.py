@@ -279,7 +279,7 @@ def test_unfinished_uploads_never_fill_the_window(world: LinkWorld) -> None:
 def test_a_server_that_is_short_of_memory_stops_reading(
     world: LinkWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(link_server, "MEMORY_BYTES_MAX", MIB)
+    monkeypatch.setattr(world.service, "memory_bytes_max", MIB)
     world.is_disk_hung = True
     ended = [_batch(world, number, DATA[:MIB]) for number in range(8)]
     world.wait(15)

@@ -33,6 +33,10 @@ rucket-servers:
   RucketRequestsShed:
     summary: Node {{ $labels.node }} in region {{ $labels.region }} is overloaded
     description: The node rejected {{ $value | humanize }} requests with SlowDown in 5 minutes. Reduce the load or add capacity.
+  RucketCertificateExpiring:
+    summary: A certificate on node {{ $labels.node }} in region {{ $labels.region }} expires soon ({{ $labels.setting }} {{ $labels.path }})
+  RucketCertificateExpired:
+    summary: A certificate on node {{ $labels.node }} in region {{ $labels.region }} has expired ({{ $labels.setting }} {{ $labels.path }})
 rucket-devices:
   RucketDeviceFailed:
     summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
@@ -42,6 +46,8 @@ rucket-devices:
   RucketDeviceHanging:
     summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
     description: I/O requests to the device are not completing, so its data cannot be read. Check dmesg for the cause.
+  RucketDiskSlow:
+    summary: The disk of {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is slow
   RucketDeviceNearlyFull:
     summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is nearly full
   RucketDeviceFull:
@@ -99,6 +105,8 @@ rucket-cluster:
     description: The node is missing metadata that its peers have, so it returns status 503.
   RucketNodeBehind:
     summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is falling behind
+  RucketNodeSlow:
+    summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is slow
   RucketNodeClockWrong:
     summary: Clock of node {{ $labels.exported_node }} in region {{ $labels.region }} is wrong
     description: The node's clock differs from most other clocks in the cluster by {{ $value | humanizeDuration }}. Check NTP on the node.

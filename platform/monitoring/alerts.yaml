@@ -70,6 +70,23 @@ groups:
       summary: Node {{ $labels.node }} in region {{ $labels.region }} is overloaded
       description: The node rejected {{ $value | humanize }} requests with SlowDown in 5 minutes. Reduce the load or add capacity.
       runbook: docs/guides/sizing.md#limits
+  - alert: RucketCertificateExpiring
+    expr: 0 < (rucket_certificate_expiry_timestamp_seconds - time()) < 1209600
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: A certificate on node {{ $labels.node }} in region {{ $labels.region }} expires soon ({{ $labels.setting }} {{ $labels.path }})
+      description: The certificate expires in {{ $value | humanizeDuration }}. Connections that depend on it will then fail.
+      runbook: docs/guides/monitoring.md#certificates
+  - alert: RucketCertificateExpired
+    expr: time() - rucket_certificate_expiry_timestamp_seconds >= 0
+    labels:
+      severity: critical
+    annotations:
+      summary: A certificate on node {{ $labels.node }} in region {{ $labels.region }} has expired ({{ $labels.setting }} {{ $labels.path }})
+      description: The certificate expired {{ $value | humanizeDuration }} ago. Connections that depend on it fail.
+      runbook: docs/guides/monitoring.md#certificates
 - name: rucket-devices
   rules:
   - alert: RucketDeviceFailed
@@ -98,6 +115,15 @@ groups:
       summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
       description: I/O requests to the device are not completing, so its data cannot be read. Check dmesg for the cause.
       runbook: docs/guides/devices.md#when-a-device-fails
+  - alert: RucketDiskSlow
+    expr: rucket_storage_sync_probe_seconds > 0.2
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The disk of {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is slow
+      description: A sync takes {{ $value | humanizeDuration }}, which delays the writes that wait for this disk.
+      runbook: docs/guides/monitoring.md#slow-disks-and-nodes
   - alert: RucketDeviceNearlyFull
     expr: |-
       rucket_storage_device_free_bytes
@@ -275,6 +301,15 @@ groups:
       summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is falling behind
       description: The node is {{ $value }} entries behind in the Raft log.
       runbook: docs/guides/troubleshooting.md#alerts
+  - alert: RucketNodeSlow
+    expr: max by (region, exported_node) (rucket_cluster_node_slow) > 0
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.exported_node }} of region {{ $labels.region }} is slow
+      description: Most heartbeats of the node take more than half a second. Other nodes avoid the node if they can.
+      runbook: docs/guides/monitoring.md#slow-disks-and-nodes
   - alert: RucketNodeClockWrong
     expr: max by (region, exported_node) (abs(rucket_cluster_clock_deviation_seconds)) > 0.5
     for: 1m

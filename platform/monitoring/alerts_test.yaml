@@ -67,6 +67,27 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "Health: a disk and a node are slow, one certificate expires soon and one has expired"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_storage_sync_probe_seconds{region="eu", node="a", path="/0"}', values: "0.01x59 0.4x129 0.01x79"}
+      - {series: 'rucket_cluster_node_slow{region="eu", node="a", exported_node="b"}', values: "0x59 1x129 0x79"}
+      - {series: 'rucket_certificate_expiry_timestamp_seconds{region="eu", node="a", setting="server.tls_cert", path="/a"}', values: "9000000x59 86400x129 9000000x79"}
+      - {series: 'rucket_certificate_expiry_timestamp_seconds{region="eu", node="b", setting="server.tls_cert", path="/b"}', values: "9000000x59 60x129 9000000x79"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 59m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="RucketDiskSlow"}', value: 1}
+          - {labels: '{alertname="RucketNodeSlow"}', value: 1}
+          - {labels: '{alertname="RucketCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="RucketCertificateExpired"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4h29m
+        exp_samples: []
   - name: "Integrity: the scrubber finds damage, and checkpoints fail"
     interval: 1m
     input_series:

@@ -24,7 +24,7 @@ from rucket.daemon.wiring.build import (
 )
 from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.jobs import build_jobs
-from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor
+from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor, start_health_probes
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.run_files import jobs_file
@@ -103,6 +103,7 @@ async def main(
         spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"),
         spawn(_publish_jobs(settings, parts, runner), "job-status"),
         spawn(build_monitor(settings, gateway, resources, work.index_freshness).run(), "monitor"),
+        *start_health_probes(settings, gateway, resources, cluster),
     ]
     if traces is not None:
         tasks.append(parts.tasks.spawn(traces.run(), "traces"))

@@ -78,6 +78,11 @@ class FailureDetector:
         self._is_slow = statistics.median(self._latencies_s) > SLOW_S
         self._last_s = now_s
 
+    @property
+    def is_slow(self) -> bool:
+        """Whether most recent heartbeats took longer than `SLOW_S`."""
+        return self._is_slow
+
     def mark_failed(self) -> None:
         """Marks the node as failed immediately, for example after a lost connection."""
         self._has_failed = True

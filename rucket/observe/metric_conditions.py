@@ -17,6 +17,7 @@ ASSUMED_SCRUB_CYCLE_S: Final = 7 * 86_400
 
 _ROLES: Final = ("gateway", "node", "maintenance")
 _VOTERS: Final = "rucket_cluster_voters"
+_CERTIFICATE_EXPIRY: Final = "rucket_certificate_expiry_timestamp_seconds"
 _REACHABLE: Final = "rucket_cluster_voters_in_reach"
 
 QUORUM_UNREACHABLE: Final = Condition(
@@ -59,6 +60,29 @@ def clock_deviation_above(limit_s: float) -> Condition:
         where(metric, lambda deviation_s: abs(deviation_s) > limit_s),
         f"max by (region, exported_node) (abs({metric})) > {limit_s}",
     )
+
+
+def certificate_expires_within(limit_s: int) -> Condition:
+    """Matches each certificate that is still valid, but for less than `limit_s`."""
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        for series in context.readings.series(_CERTIFICATE_EXPIRY):
+            remaining_s = series.value - context.now_ms / 1000
+            if 0 < remaining_s < limit_s:
+                yield Series(series.labels, remaining_s)
+
+    return Condition(find, f"0 < ({_CERTIFICATE_EXPIRY} - time()) < {limit_s}")
+
+
+def certificate_expired() -> Condition:
+    """Matches each certificate that has expired."""
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        for series in context.readings.series(_CERTIFICATE_EXPIRY):
+            if (age_s := context.now_ms / 1000 - series.value) >= 0:
+                yield Series(series.labels, age_s)
+
+    return Condition(find, f"time() - {_CERTIFICATE_EXPIRY} >= 0")
 
 
 def free_share_below(limit: float) -> Condition:

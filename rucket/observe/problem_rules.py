@@ -24,10 +24,13 @@ from rucket.observe.conditions import (
     increased_or_appeared,
     is_zero,
 )
+from rucket.observe.health_metrics import CERTIFICATE_WARNING_S, SLOW_DISK_S
 from rucket.observe.metric_conditions import (
     QUORUM_UNREACHABLE,
     VOTERS_UNREACHABLE,
     backup_older_than,
+    certificate_expired,
+    certificate_expires_within,
     clock_deviation_above,
     comparison_older_than,
     free_share_below,
@@ -118,6 +121,22 @@ RULES: Final = (
         "The node rejected requests with SlowDown during the last 5 minutes.",
     ),
     Rule(
+        "RucketCertificateExpiring",
+        _WARNING,
+        10 * _MINUTE,
+        certificate_expires_within(CERTIFICATE_WARNING_S),
+        "A certificate on node {here} expires soon ({setting} {path})",
+        "The certificate expires in {duration}. Connections that depend on it will then fail.",
+    ),
+    Rule(
+        "RucketCertificateExpired",
+        _CRITICAL,
+        0,
+        certificate_expired(),
+        "A certificate on node {here} has expired ({setting} {path})",
+        "The certificate expired {duration} ago. Connections that depend on it fail.",
+    ),
+    Rule(
         "RucketDeviceFailed",
         _CRITICAL,
         _MINUTE,
@@ -142,6 +161,14 @@ RULES: Final = (
         above("rucket_storage_device_hanging", 0),
         "Device {device} on node {here} is unresponsive",
         "I/O requests to the device are not completing, so its data cannot be read.",
+    ),
+    Rule(
+        "RucketDiskSlow",
+        _WARNING,
+        _MINUTE,
+        above("rucket_storage_sync_probe_seconds", SLOW_DISK_S),
+        "The disk of {path} on node {here} is slow",
+        "A sync takes {duration}, which delays the writes that wait for this disk.",
     ),
     Rule(
         "RucketDeviceNearlyFull",
@@ -286,6 +313,15 @@ RULES: Final = (
         above("rucket_cluster_behind_entries", 10_000, "max by (region, exported_node)"),
         "Node {node} is falling behind",
         "The node is {count} entries behind in the Raft log.",
+    ),
+    Rule(
+        "RucketNodeSlow",
+        _WARNING,
+        _MINUTE,
+        above("rucket_cluster_node_slow", 0, "max by (region, exported_node)"),
+        "Node {node} is slow",
+        "Most heartbeats of the node take more than half a second. Other nodes avoid the node if "
+        "they can.",
     ),
     Rule(
         "RucketNodeClockWrong",

@@ -23,6 +23,15 @@ _DEVICE_NEARLY_FULL: Final = (
         "automatically."
     ),
 )
+_CERTIFICATE: Final = (
+    ("If `rucketctl` manages the certificate, run `rucketctl up` to renew it."),
+    ("Otherwise, replace the file with a renewed certificate, including any intermediate CAs."),
+    (
+        "The server reloads `server.tls_cert` and the database's certificates by itself. For any "
+        "other setting, restart the server."
+    ),
+    ("If the problem remains, search the node's log for `certificate`. The key may not match."),
+)
 _LEADER_MISSING: Final = (
     ("Run `rucket cluster status` on any node to find the missing nodes."),
     ("Start those nodes or fix the network. The cluster then recovers automatically."),
@@ -95,6 +104,8 @@ RUNBOOKS: Final = {
         "`server.requests_in_flight_max`.",
         "Otherwise, reduce the concurrency of your clients or add nodes.",
     ),
+    "RucketCertificateExpiring": _runbook("monitoring.md#certificates", *_CERTIFICATE),
+    "RucketCertificateExpired": _runbook("monitoring.md#certificates", *_CERTIFICATE),
     "RucketDeviceFailed": _runbook(
         "devices.md#when-a-device-fails",
         "Run `rucket admin device list` on the node, and check `dmesg` and the disk's SMART "
@@ -117,6 +128,12 @@ RUNBOOKS: Final = {
         "Check the disk's cable and controller. For a network mount, check the file server. "
         "Rucket uses the device again as soon as it responds.",
         "If the device stays unresponsive, replace it.",
+    ),
+    "RucketDiskSlow": _runbook(
+        "monitoring.md#slow-disks-and-nodes",
+        "Run `iostat -x 1` on the node to see whether the disk is saturated, and by which program.",
+        "Check `dmesg` and the disk's SMART status. In a cloud, check the volume's IOPS limit.",
+        "If the disk is failing, replace it. Until then, send clients to the other nodes.",
     ),
     "RucketDeviceNearlyFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
     "RucketDeviceFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
@@ -201,6 +218,12 @@ RUNBOOKS: Final = {
         "Run `rucket cluster list-nodes` twice to see whether the node is catching up.",
         "If it is not, its disk or network is too slow. Compare "
         "`rucket_wal_fsync_duration_seconds` across the nodes.",
+    ),
+    "RucketNodeSlow": _runbook(
+        "monitoring.md#slow-disks-and-nodes",
+        "Check whether the node lacks CPU time, is throttled by its container or is swapping.",
+        "Check the latency and the packet loss between the node and its peers.",
+        "Until the cause is fixed, send clients to the other nodes.",
     ),
     "RucketNodeClockWrong": _runbook(
         "troubleshooting.md#alerts",

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
+from rucket.daemon.telemetry.certificates import CertificateWatch
 from rucket.daemon.telemetry.monitor import Monitor
+from rucket.daemon.telemetry.speed_probes import probe_disk, report_slow_nodes
 from rucket.datadir.monitoring_files import MonitoringFiles
 from rucket.datadir.open_role_reader import OpenRoleReader
 from rucket.datadir.quota_reader import QuotaReader
 from rucket.datadir.usage_counter import UsageCounter
+from rucket.observe.health_metrics import SpeedMetrics
 from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import StoredMetrics
 from rucket.observe.quota_metrics import QuotaMetrics
@@ -25,6 +28,8 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.daemon.wiring.replicas import ClusterParts
+    from rucket.ports.tasks import Task
     from rucket.service.context import ServiceContext
 
 _DEVICE_TIMEOUT_S: Final = 5.0
@@ -42,6 +47,25 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
         StoredMetrics(UsageCounter(str(data_dir))),
         QuotaMetrics(QuotaReader(str(data_dir))),
     ]
+
+
+def start_health_probes(
+    settings: Settings,
+    context: ServiceContext,
+    resources: JobResources,
+    cluster: ClusterParts | None,
+) -> list[Task[NoReturn]]:
+    """Starts watching the certificates, the speed of the disks and the speed of the peers."""
+    storage, clock, metrics = settings.storage, context.clock, SpeedMetrics()
+    paths = dict.fromkeys(map(str, (storage.data_dir, *(each.path for each in storage.devices))))
+    # Each probe has a thread of its own, and a shutdown does not wait for a disk that hangs.
+    tasks = resources.create_tasks(len(paths) + 1, is_awaited=False)
+    probes = [probe_disk(tasks, clock, resources.disk, path, metrics) for path in paths]
+    probes.append(CertificateWatch(settings, clock).run(tasks))
+    if cluster is not None:
+        name = settings.cluster.node_id
+        probes.append(report_slow_nodes(tasks, name, cluster.slow_peers, metrics))
+    return [tasks.spawn(probe, "health-probe") for probe in probes]
 
 
 def build_monitor(

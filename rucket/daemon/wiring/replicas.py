@@ -27,6 +27,7 @@ from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
+from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import open_blocking_index
@@ -46,6 +47,7 @@ from rucket.jobs.compaction import PacedCompaction
 from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.bind_address import parse_bind_address
 from rucket.model.feature_versions import LINK_VERSION
+from rucket.model.health import Health
 from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
@@ -60,7 +62,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.peer_deletions import permit_peer_deletion
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
-from rucket.wire.internode.link_server import LinkService
+from rucket.wire.internode.link_server import MEMORY_BYTES_MAX, LinkService
 from rucket.wire.internode.replica_server import ReplicaApp
 
 if TYPE_CHECKING:
@@ -120,6 +122,14 @@ class ClusterParts:
         for unused in self.members.update(known.nodes, known.policy):
             assert isinstance(unused, ReplicaClient), "this module creates only replica clients"
             SystemThreads().start(unused.close, f"close-{unused.name}")
+
+    def slow_peers(self) -> dict[str, bool]:
+        """Returns whether each reachable peer is slow, if this process sends the heartbeats."""
+        return {
+            peer.name: peer.is_slow
+            for peer in self.members.peers
+            if isinstance(peer, ReplicaClient) and peer.health is not Health.FAILED
+        }
 
     def close(self) -> None:
         """Closes the connections to all peers."""
@@ -220,7 +230,11 @@ async def serve_replicas(
         MonitoringFiles(directory, context.clock).respond,
     )
     links = LinkService(
-        local, tasks, fragments=OpenFragments(local, tasks), measure_space=local.replica_space_bytes
+        local,
+        tasks,
+        fragments=OpenFragments(local, tasks),
+        measure_space=local.replica_space_bytes,
+        memory_bytes_max=buffer_bytes(MEMORY_BYTES_MAX, settings.server.workers),
     )
     if tracing is not None:
         application = tracing.trace_nodes(application, _SPAN_NAME)

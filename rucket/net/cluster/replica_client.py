@@ -203,6 +203,11 @@ class ReplicaClient(BlobPeer):
             return Health.FAILED
         return self._reported or self._detector.health(self._clock.monotonic_s())
 
+    @property
+    def is_slow(self) -> bool:
+        """Whether the peer responds slowly to this process's heartbeats."""
+        return self._detector.is_slow
+
     def check(self, reported: Health | None) -> Health:
         """See `WatchedPeer.check`."""
         now_s = self._clock.monotonic_s()

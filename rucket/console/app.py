@@ -21,6 +21,7 @@ from rucket.console.page import SESSION_COOKIE, FormError, Page
 from rucket.console.responses import ResponseSender
 from rucket.console.sections import get
 from rucket.console.site import Site
+from rucket.model.errors import SlowDown
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT, ClientGoneError
 
 if TYPE_CHECKING:
@@ -36,6 +37,10 @@ if TYPE_CHECKING:
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 _INTERNAL_ERROR_MESSAGE: Final = (
     "The console could not complete this request. The server's log has the details."
+)
+_NO_MEMORY_MESSAGE: Final = (
+    "Other large requests, such as ZIP downloads, are using the console's memory. Try again when "
+    "they have finished."
 )
 
 _logger = logging.getLogger(__name__)
@@ -79,6 +84,7 @@ class Console:
                 response = await _respond(page, route)
                 await response(scope, receive, sender)
             finally:
+                page.memory.release()
                 await page.api.close()
 
     def _route(self, scope: Scope) -> PageRoute | None:
@@ -99,6 +105,10 @@ async def _respond(page: Page, route: PageRoute | None) -> Response:
         return error_response(page, ApiError(HTTPStatus.BAD_REQUEST, "InvalidInput", str(error)))
     except ApiError as error:
         return sign_in_again(page) if error.is_session_ended else error_response(page, error)
+    except SlowDown:
+        return error_response(
+            page, ApiError(HTTPStatus.SERVICE_UNAVAILABLE, "SlowDown", _NO_MEMORY_MESSAGE)
+        )
     except ClientDisconnect:
         raise
     except Exception:

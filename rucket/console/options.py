@@ -25,6 +25,22 @@ class IdentityProvider(Protocol):
         ...
 
 
+class RequestMemory(Protocol):
+    """One request's part of the process's memory budget."""
+
+    def add(self, size_bytes: int) -> None:
+        """Charges more memory. Raises SlowDown if the user may not have that much."""
+        ...
+
+    def add_parsed(self, document: bytes | bytearray) -> None:
+        """Like `add`, for the result of parsing a form or JSON."""
+        ...
+
+    def release(self) -> None:
+        """Returns all the memory."""
+        ...
+
+
 @dataclass(frozen=True, slots=True)
 class SingleSignOn:
     """The console's OpenID Connect client. See ``[console.oidc]`` for the attributes."""
@@ -45,6 +61,7 @@ class ConsoleOptions:
         api: the application that serves the S3, IAM and admin APIs.
         cookie_key: the key that encrypts cookies. All nodes of a region have the same key.
         operator_account_id: returns the ID of the root user's account.
+        memory_of: starts a charge for a user's ARN. The flag is set for the server's root user.
         public_url: the URL at which browsers reach the console, or an empty string.
         s3_public_url: the URL at which clients reach the S3 API, or an empty string.
         s3_scheme: the scheme of the S3 listener.
@@ -56,6 +73,7 @@ class ConsoleOptions:
     random: Random
     cookie_key: bytes = field(repr=False)
     operator_account_id: Callable[[], str]
+    memory_of: Callable[[str, bool], RequestMemory]
     region: str
     version: str
     public_url: str = ""

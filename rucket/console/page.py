@@ -60,6 +60,7 @@ class Page:
 
     Attributes:
         session: None if the user is not signed in.
+        memory: accounts for the large structures that this request holds.
         toast: the confirmation message from the previous request, shown by the page layout.
         access: what the user can use. It is loaded only for GET requests for whole pages.
     """
@@ -71,6 +72,10 @@ class Page:
         self.now_ms = site.options.clock.wall_ms()
         self.session = site.cookies.read(request, SESSION_COOKIE, Session)
         self.api = self.api_of(self.session)
+        user = None if self.session is None else self.session.user
+        self.memory = site.options.memory_of(
+            "" if user is None else user.arn, user is not None and user.is_root and user.is_operator
+        )
         self.toast = ""
         self.access = UserAccess()
         self._body: bytes | None = None
@@ -249,6 +254,7 @@ class Page:
             try:
                 async with asyncio.timeout(_BODY_TIMEOUT_S):
                     async for chunk in self.request.stream():
+                        self.memory.add(len(chunk))
                         body += chunk
                         if len(body) > limit:
                             size = format_bytes(limit)
@@ -259,5 +265,6 @@ class Page:
                 raise FormError(
                     "Submitting the form timed out after one minute. Try again."
                 ) from error
+            self.memory.add_parsed(body)
             self._body = bytes(body)
         return self._body

@@ -20,6 +20,7 @@ from rucket.daemon.version import VERSION
 from rucket.net.authorization_codes import AuthorizationCodeClient
 from rucket.net.issuer_client import IssuerClient
 from rucket.service.identity.users import account_id_of
+from rucket.service.upload_memory import MemoryCharge
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -66,6 +67,7 @@ def _build(settings: Settings, context: GatewayContext, api: Application) -> App
         random=context.random,
         cookie_key=hmac.digest(context.settings.sealing_key, b"console cookies", "sha256"),
         operator_account_id=operator_account_id,
+        memory_of=lambda user, is_root: MemoryCharge(context.upload_memory, user, lambda: is_root),
         region=settings.server.region,
         version=VERSION,
         public_url=settings.console.public_url,

@@ -43,26 +43,27 @@ class FairShares:
         self._shared_max = self.open_max + self._headroom
         self._reserved_max = self._shared_max + max(reserve, spare_min)
 
-    def take(
+    def allows(
         self, user: str, amount: int = 1, *, is_administrator: bool = False, untracked: int = 0
     ) -> bool:
-        """Adds to a user's holding, or returns False if the user may not have that much.
+        """Returns whether a user may take more.
 
         Args:
             untracked: The amount in use that belongs to no user. It counts as one more user.
         """
-        held = self.held.get(user, 0) + amount
         used = self.total + untracked + amount
-        if used > (self._reserved_max if is_administrator else self.open_max):
-            free = self._shared_max - used
-            if free < 0 or held > self.equal_share(user, other_count=int(untracked > 0)):
-                return False
-            # The second half of the headroom goes to small holders, so some is left for a new user.
-            if free < self._headroom // 2 and held > free + 1:
-                return False
-        self.held[user] = held
+        if used <= (self._reserved_max if is_administrator else self.open_max):
+            return True
+        held, free = self.held.get(user, 0) + amount, self._shared_max - used
+        if free < 0 or held > self.equal_share(user, other_count=int(untracked > 0)):
+            return False
+        # The second half of the headroom goes to small holders, so some is left for a new user.
+        return free >= self._headroom // 2 or held <= free + 1
+
+    def add(self, user: str, amount: int = 1) -> None:
+        """Adds to a user's holding, without a check."""
         self.total += amount
-        return True
+        self.held[user] = self.held[user] + amount if user in self.held else amount
 
     def release(self, user: str, amount: int = 1) -> None:
         """Subtracts from a user's holding."""

@@ -36,8 +36,10 @@ from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
+from rucket.service.overload.administrators import is_administrator
 from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.service.s3.buckets import check_expected_owner
+from rucket.service.upload_memory import MemoryCharge
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
 from rucket.wire.admin import api as admin
@@ -190,6 +192,8 @@ class S3Application:
         finally:
             if exchange.ticket is not None:
                 self._queue.leave(exchange.ticket)
+            if exchange.memory is not None:
+                exchange.memory.release()
             if self._audit is not None:
                 self._audit.finish(exchange)
             self._observer.finished(
@@ -306,8 +310,8 @@ class S3Application:
         """Returns the bucket that the Host header addresses. For a forwarded request, this uses the
         bucket that the forwarding region resolved, because regions can have different domains.
         """
-        forwarded: str | None = exchange.scope.get(FORWARDED_BUCKET)
-        if forwarded is not None:
+        if FORWARDED_BUCKET in exchange.scope:
+            forwarded: str = exchange.scope[FORWARDED_BUCKET]
             return HostBucket(forwarded, is_website=False) if forwarded else None
         return bucket_of_host(exchange.headers.get("host", ""), self._context.settings.host_names)
 
@@ -437,6 +441,7 @@ class S3Application:
             exchange,
             headers,
             authenticated.context,
+            authenticated.requester,
             checksum_covers_body=route.checksum_covers_body,
         )
         if epoch and route.name not in _OBJECT_UPLOADS and isinstance(body, RequestBody):
@@ -533,6 +538,7 @@ class S3Application:
         exchange: Exchange,
         headers: Mapping[str, str],
         context: SigningContext | None,
+        requester: Requester = ANONYMOUS,
         *,
         checksum_covers_body: bool,
     ) -> Body:
@@ -541,6 +547,13 @@ class S3Application:
         declared_digests = parse_declared_digests(
             headers, context, checksum_covers_body=checksum_covers_body
         )
+        if exchange.memory is not None:  # A provisional attempt was abandoned.
+            exchange.memory.release()
+        exchange.memory = MemoryCharge(
+            self._context.upload_memory,
+            requester.share_name,
+            partial(is_administrator, self._context.settings, requester),
+        )
         return RequestBody(
             exchange.incoming,
             headers,
@@ -548,7 +561,7 @@ class S3Application:
             declared_digests,
             self._context.settings,
             self._context.tasks,
-            self._context.upload_memory,
+            exchange.memory,
         )
 
     def _check_expected_owner(self, expected: str, target: RequestTarget) -> None:

@@ -142,10 +142,9 @@ class AdmissionQueue:
             return
         ticket.user = user
         self._unidentified_count -= 1
-        slots, seats = self._slots, self._seats_by_user
-        slots.total += 1
-        slots.held[user] = slots.held[user] + 1 if user in slots.held else 1
+        self._slots.add(user)
         if ticket in self._seated:
+            seats = self._seats_by_user
             seats[user] = seats[user] + 1 if user in seats else 1
         if user != self._last_user:
             self._note_other_user(user, ticket.started_s)
@@ -222,10 +221,11 @@ class AdmissionQueue:
 
     def _start(self, user: str, now_s: float, *, is_administrator: bool) -> Ticket | None:
         """Gives a request a slot and a seat, or returns None if the user gets no slot."""
-        if not self._slots.take(
+        if not self._slots.allows(
             user, is_administrator=is_administrator, untracked=self._unidentified_count
         ):
             return None
+        self._slots.add(user)
         ticket = Ticket(now_s, user)
         self._seated[ticket] = None
         self._seated_count += 1

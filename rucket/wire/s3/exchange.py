@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
     from rucket.service.overload.admission_queue import Ticket
+    from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.s3.protocol.operation import S3Response
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
@@ -62,6 +63,7 @@ class Exchange:
         discarded_bytes_max: how much of an unwanted body is drained, so that the client sees the
             response.
         ticket: set while the request counts as in flight.
+        memory: the charge for the request's body, if there is a body.
         is_for_control: whether the request is for the S3 Control API.
         is_for_website: whether the request is for a website page instead of the S3 API.
         host_bucket: the bucket in the Host header. Empty for a path-style request.
@@ -89,6 +91,7 @@ class Exchange:
     response_bytes = 0
     discarded_bytes_max = DISCARDED_BYTES_MAX
     ticket: Ticket | None = None
+    memory: MemoryCharge | None = None
     is_for_control = False
     is_for_website = False
     host_bucket = ""

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import hashlib
 import re
-from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -22,7 +21,7 @@ from rucket.model.header_values import is_header_value
 from rucket.model.names import check_object_key
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
-from rucket.wire.s3.objects.tar_archive import BufferedArchive
+from rucket.wire.s3.objects.tar_archive import receive_archive
 from rucket.wire.s3.operations.put_object import check_put, put_object
 from rucket.wire.s3.protocol.body import NoBody
 from rucket.wire.s3.protocol.error_document import message_of
@@ -88,9 +87,8 @@ async def extract_archive(request: S3Request, context: ServiceContext) -> S3Resp
                 raise _for_entry(error, entry, "Other entries may have been stored.") from error
             stored_keys.append(put.key or "")
 
-    with closing(BufferedArchive(context.upload_memory, context.tasks)) as archive:
-        by_key = await _check_entries(request, context, await archive.receive(request.body))
-        await for_each_concurrently(context.tasks, by_key.values(), store, _WRITES_IN_FLIGHT_MAX)
+    by_key = await _check_entries(request, context, await receive_archive(request.body, context))
+    await for_each_concurrently(context.tasks, by_key.values(), store, _WRITES_IN_FLIGHT_MAX)
     return S3Response()
 
 
@@ -133,13 +131,12 @@ def _request_for(request: S3Request, entry: Entry) -> S3Request:
     }
     headers["content-length"] = str(len(entry.content))
     for name, value in entry.records.items():
-        if name.startswith("minio."):
-            found = _HEADER_RECORD.fullmatch(name.lower())
-            if found is None or not is_header_value(value):
-                raise OperationNotImplemented(
-                    f"The PAX record {name[:100]!a} is not supported or has an invalid value."
-                )
-            headers[found[1]] = value.encode(errors="replace").decode("latin-1")
+        found = _HEADER_RECORD.fullmatch(name.lower())
+        if found is None or not is_header_value(value):
+            raise OperationNotImplemented(
+                f"The PAX record {name[:100]!a} is not supported or has an invalid value."
+            )
+        headers[found[1]] = value.encode(errors="replace").decode("latin-1")
     body = _EntryBody(entry.content)
     return msgspec.structs.replace(request, key=key, headers=headers, body=body)
 

@@ -9,7 +9,8 @@ from rucket.model.fair_shares import FairShares
 
 def fill(shares, user, **options):
     count = 0
-    while shares.take(user, **options):
+    while shares.allows(user, **options):
+        shares.add(user)
         count += 1
     return count
 
@@ -52,7 +53,7 @@ def test_a_tiny_limit_is_available_in_full_and_has_spares_beyond_it():
 
 
 def test_a_limit_of_zero_admits_nobody():
-    assert not FairShares(0, spare_min=2).take("root", is_administrator=True)
+    assert not FairShares(0, spare_min=2).allows("root", is_administrator=True)
 
 
 def test_untracked_use_counts_as_another_user():

@@ -1,7 +1,8 @@
 """Streams a folder as a ZIP archive.
 
 The central directory is written last, so a failed download never looks like a valid archive. That
-directory is held in memory, which is why the number of objects is limited.
+directory is held in memory, which is why the number of objects is limited and charged to the memory
+budget.
 """
 
 from __future__ import annotations
@@ -34,6 +35,11 @@ if TYPE_CHECKING:
 
 OBJECTS_MAX: Final = 100_000
 _NAME_CHARACTERS_MAX: Final = 16 * 1024**2
+_BYTES_PER_MEMBER: Final = 1024
+"""The memory for a member's directory entry and for a name of ordinary length."""
+
+_ORDINARY_NAME_LENGTH: Final = 100
+_BYTES_PER_CHARACTER: Final = 4
 _CHUNK_BYTES: Final = 256 * 1024
 _READ_TIMEOUT_S: Final = 120
 _DIRECTORY_SEARCH_BYTES: Final = 128 * 1024
@@ -65,6 +71,8 @@ async def download_folder(page: Page) -> Response:
             examples=examples,
             skipped_list=_SKIPPED_LIST,
         )
+    # A refusal can be shown only before the download starts, so the directory is charged now.
+    page.memory.add(count * _BYTES_PER_MEMBER)
     ended = asyncio.Event()
     chunks = aiter(async_stream_zip(_members(page, location, ended), _CHUNK_BYTES))
     first = await anext(chunks)  # A failure at the start can still be shown as an error page.
@@ -140,6 +148,7 @@ async def _members(
             if count > OBJECTS_MAX or names.size + len(skipped) > _NAME_CHARACTERS_MAX:
                 raise _too_large()
             path = entry.key[start:]
+            page.memory.add(_BYTES_PER_CHARACTER * max(len(path) - _ORDINARY_NAME_LENGTH, 0))
             modified = datetime.fromisoformat(entry.modified).astimezone(UTC)
             is_folder = entry.key.endswith("/")
             if is_folder and not entry.size_bytes:

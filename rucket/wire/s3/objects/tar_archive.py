@@ -1,28 +1,31 @@
 """Receives a tar archive into memory and lists its entries.
 
 The request's signature and checksums cover the whole archive, so no entry can be trusted before the
-last byte has arrived. The archive counts toward the gateway's memory for request bodies.
+last byte has arrived. The archive and its entries count toward the gateway's memory budget.
 """
 
 from __future__ import annotations
 
 import gzip
 import io
+import sys
 import tarfile
 import zlib
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from typing_extensions import override
 
-from rucket.model.errors import EntityTooLarge, InvalidRequest, SlowDown
+from rucket.model.errors import EntityTooLarge, InvalidRequest
+from rucket.service.overload.turns import Turns
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
     from rucket.ports.disk import Buffer
-    from rucket.ports.tasks import Tasks
-    from rucket.service.upload_memory import UploadMemory
+    from rucket.service.context import ServiceContext
+    from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.s3.protocol.checksums import Hasher
     from rucket.wire.s3.protocol.operation import Body
 
@@ -30,6 +33,8 @@ ENTRIES_MAX: Final = 50_000
 _HEADER_BYTES_MAX: Final = 16 * 1024
 _RECORDS_MAX: Final = 64
 _CHUNK_BYTES: Final = 1024 * 1024
+_ENTRIES_PER_TURN: Final = 128
+_BYTES_PER_ENTRY: Final = 400
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 
 
@@ -37,7 +42,7 @@ class Entry(NamedTuple):
     """An entry of an archive.
 
     Attributes:
-        records: The entry's PAX records.
+        records: The entry's PAX records whose names start with ``minio.``.
         content: None for a link, a device or a sparse file.
     """
 
@@ -47,57 +52,80 @@ class Entry(NamedTuple):
     content: memoryview | None
 
 
-class BufferedArchive:
-    """Holds the memory for one archive until it is closed."""
+async def receive_archive(body: Body, context: ServiceContext) -> list[Entry]:
+    """Reads, verifies and parses a request body, which stays charged until the request ends.
 
-    def __init__(self, memory: UploadMemory, tasks: Tasks) -> None:
-        self._memory = memory
-        self._tasks = tasks
-        self._held_bytes = 0
+    Raises:
+        EntityTooLarge: The archive, compressed or not, or its list of entries exceeds half of the
+            memory budget.
+        SlowDown: Other requests are using the memory.
+        InvalidRequest: See `read_entries`.
+    """
+    memory, tasks = body.memory, context.tasks
+    _check_size(memory, body.size_bytes or 0)
+    data = await _collect(memory, body.read, body.hashers())
+    body.verify()
+    if data.startswith(_GZIP_MAGIC):
+        compressed_bytes = len(data)
+        with gzip.GzipFile(fileobj=io.BytesIO(data)) as stream:
+            data = await _collect(memory, partial(tasks.run_blocking, _expand, stream))
+        del stream
+        memory.add(-compressed_bytes)
+    entries: list[Entry] = []
+    remaining, entries_bytes = read_entries(data), 0
+    while True:
+        async with context.singleton(_parser_turns).turn(memory.user):
+            batch = await tasks.run_blocking(_next_batch, remaining)
+        if not batch:
+            return entries
+        batch_bytes = sum(map(_memory_bytes, batch))
+        entries_bytes += batch_bytes
+        _check_size(memory, entries_bytes, "The archive's list of entries", "in memory")
+        memory.add(batch_bytes)
+        entries += batch
 
-    async def receive(self, body: Body) -> list[Entry]:
-        """Reads, verifies and parses a request body.
 
-        Raises:
-            EntityTooLarge: The archive, compressed or not, exceeds half of the memory budget.
-            SlowDown: Other requests are using the memory.
-            InvalidRequest: See `read_entries`.
-        """
-        self._check_size(body.size_bytes or 0)
-        data = await self._collect(body.read, body.hashers())
-        body.verify()
-        if data.startswith(_GZIP_MAGIC):
-            with gzip.GzipFile(fileobj=io.BytesIO(data)) as stream:
-                data = await self._collect(partial(self._tasks.run_blocking, _expand, stream))
-        return await self._tasks.run_blocking(read_entries, data)
+def _parser_turns(context: ServiceContext) -> Turns:
+    """Parsing holds the GIL, so concurrent parsers would only slow the event loop down."""
+    return Turns(context.tasks)
 
-    def close(self) -> None:
-        """Returns the memory to the budget."""
-        self._memory.release(self._held_bytes)
 
-    async def _collect(
-        self, read: Callable[[], Awaitable[Buffer]], hashers: Sequence[Hasher] = ()
-    ) -> bytes:
-        collected = io.BytesIO()
-        while chunk := await read():
-            self._check_size(collected.tell() + len(chunk))
-            held_bytes = self._held_bytes + len(chunk)
-            if not self._memory.acquire_for_document(self._held_bytes, held_bytes):
-                raise SlowDown
-            self._held_bytes = held_bytes
-            collected.write(chunk)
-            for hasher in hashers:
-                hasher.update(chunk)
-        return collected.getvalue()
+def _next_batch(entries: Iterator[Entry]) -> list[Entry]:
+    return list(islice(entries, _ENTRIES_PER_TURN))
 
-    def _check_size(self, size_bytes: int) -> None:
-        limit_bytes = self._memory.size_bytes_max // 2
-        if size_bytes > limit_bytes:
-            raise EntityTooLarge(
-                f"The archive exceeds {limit_bytes} bytes without compression. Upload smaller "
-                "batches, or raise the setting server.body_memory_bytes_max.",
-                MaxSizeAllowed=str(limit_bytes),
-            )
+
+def _memory_bytes(entry: Entry) -> int:
+    """Estimates the memory for an entry and for its key."""
+    texts = (entry.name, entry.name, *entry.records, *entry.records.values())
+    return _BYTES_PER_ENTRY + sum(map(sys.getsizeof, texts))
+
+
+async def _collect(
+    memory: MemoryCharge, read: Callable[[], Awaitable[Buffer]], hashers: Sequence[Hasher] = ()
+) -> bytes:
+    collected = io.BytesIO()
+    while chunk := await read():
+        _check_size(memory, collected.tell() + len(chunk))
+        memory.add(len(chunk))
+        collected.write(chunk)
+        for hasher in hashers:
+            hasher.update(chunk)
+    return collected.getvalue()
+
+
+def _check_size(
+    charge: MemoryCharge,
+    size_bytes: int,
+    subject: str = "The archive",
+    form: str = "without compression",
+) -> None:
+    limit_bytes = charge.memory.size_bytes_max // 2
+    if size_bytes > limit_bytes:
+        raise EntityTooLarge(
+            f"{subject} exceeds {limit_bytes} bytes {form}. Upload smaller batches, or raise the "
+            "setting server.body_memory_bytes_max.",
+            MaxSizeAllowed=str(limit_bytes),
+        )
 
 
 class _HeaderReader(io.BytesIO):
@@ -110,27 +138,27 @@ class _HeaderReader(io.BytesIO):
         return super().read(size)
 
 
-def read_entries(data: bytes) -> list[Entry]:
+def read_entries(data: bytes) -> Iterator[Entry]:
     """Parses an uncompressed archive. The entries refer to `data` instead of copying it.
 
     Raises:
         InvalidRequest: The archive is damaged, has another format or exceeds a limit.
     """
-    entries: list[Entry] = []
     view = memoryview(data)
     try:
         with tarfile.TarFile(fileobj=_HeaderReader(data), encoding="utf-8") as archive:
-            for member in archive:
-                if len(entries) == ENTRIES_MAX:
+            for count, member in enumerate(iter(archive.next, None)):
+                if count == ENTRIES_MAX:
                     raise _invalid(f"it has more than {ENTRIES_MAX} entries")
-                entries.append(_entry(member, view))
+                # `tarfile` would keep every member, each with a copy of the global PAX records.
+                archive.members.clear()  # type: ignore[attr-defined]
+                yield _entry(member, view)
             end = archive.offset
     except (tarfile.TarError, ValueError, IndexError, OverflowError, RecursionError) as error:
         raise _invalid("it is damaged or has an unsupported format") from error
     # `tarfile` mistakes a damaged header for the end of the archive.
     if data.count(0, end) != len(data) - end:
         raise _invalid(f"the header at byte {end} is damaged")
-    return entries
 
 
 def _entry(member: tarfile.TarInfo, archive: memoryview) -> Entry:
@@ -147,7 +175,8 @@ def _entry(member: tarfile.TarInfo, archive: memoryview) -> Entry:
         content = archive[member.offset_data : member.offset_data + member.size]
         if len(content) != member.size:
             raise _invalid("it is truncated")
-    return Entry(member.name, member.isdir(), records, content)
+    used_records = {name: value for name, value in records.items() if name.startswith("minio.")}
+    return Entry(member.name, member.isdir(), used_records, content)
 
 
 def _expand(stream: gzip.GzipFile) -> bytes:

@@ -27,10 +27,9 @@ from rucket.model.errors import (
     IncompleteBody,
     MaxMessageLengthExceeded,
     RequestTimeout,
-    SlowDown,
     XAmzContentSHA256Mismatch,
 )
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.http.headers import parse_content_length, parse_content_md5
 from rucket.wire.s3.protocol.checksums import (
     DEFAULT_ALGORITHM,
@@ -225,7 +224,7 @@ class RequestBody(Body):
         digests: DeclaredDigests,
         settings: ServiceSettings,
         tasks: Tasks,
-        memory: UploadMemory,
+        memory: MemoryCharge,
     ) -> None:
         self._incoming = incoming
         self._tasks = tasks
@@ -338,7 +337,7 @@ class NoBody(Body):
     """An empty request body, used for almost every GET and other requests without content."""
 
     size_bytes: int | None = 0
-    memory = UploadMemory()
+    memory = MemoryCharge(UploadMemory())
     declared_checksum: DeclaredChecksum | None = None
     md5: Hasher | None = None
 
@@ -429,6 +428,8 @@ def _declared_length_bytes(headers: Mapping[str, str]) -> int:
 async def read_small_body(body: Body, size_bytes_max: int) -> bytes:
     """Reads and verifies a whole body that must be buffered, such as an XML document.
 
+    The document and its parsed form stay charged to the memory budget until the request ends.
+
     Raises:
         MaxMessageLengthExceeded: the body is longer than `size_bytes_max`.
         SlowDown: the memory budget for large documents is exhausted.
@@ -438,17 +439,13 @@ async def read_small_body(body: Body, size_bytes_max: int) -> bytes:
         raise MaxMessageLengthExceeded(MaxMessageLengthBytes=str(size_bytes_max))
     hashers, memory = body.hashers(), body.memory
     collected = bytearray()
-    try:
-        while chunk := await body.read():
-            size_bytes = len(collected) + len(chunk)
-            if size_bytes > size_bytes_max:
-                raise MaxMessageLengthExceeded(MaxMessageLengthBytes=str(size_bytes_max))
-            if not memory.acquire_for_document(len(collected), size_bytes):
-                raise SlowDown
-            collected += chunk
-            for hasher in hashers:
-                hasher.update(chunk)
-        body.verify()
-        return bytes(collected)
-    finally:
-        memory.release(len(collected))
+    while chunk := await body.read():
+        if len(collected) + len(chunk) > size_bytes_max:
+            raise MaxMessageLengthExceeded(MaxMessageLengthBytes=str(size_bytes_max))
+        memory.add(len(chunk))
+        collected += chunk
+        for hasher in hashers:
+            hasher.update(chunk)
+    body.verify()
+    memory.add_parsed(collected)
+    return bytes(collected)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
     from rucket.service.context import ServiceContext
-    from rucket.service.upload_memory import UploadMemory
+    from rucket.service.upload_memory import MemoryCharge
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher
     from rucket.wire.s3.protocol.put_guard import PutGuard
@@ -34,8 +34,8 @@ class Body(Protocol):
     size_bytes: int | None
     """The declared length, or None if it is unknown."""
 
-    memory: UploadMemory
-    """The budget for the parts of the body that are held in memory."""
+    memory: MemoryCharge
+    """Accounts for the parts of the body that are held in memory until the request ends."""
 
     declared_checksum: DeclaredChecksum | None
     """The client's ``x-amz-checksum-…`` value, which `verify` checks."""

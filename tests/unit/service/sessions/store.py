@@ -14,6 +14,7 @@ import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from rucket.ports.issuers import Issuer, IssuerError
+from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.app import make_app
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
@@ -244,3 +245,8 @@ def service_key_caller(owner: Caller, **fields: Any) -> Caller:
     response = owner.request("POST", "/_admin/v1/service-keys", json.dumps(fields).encode())
     key = json.loads(response.answer.body)
     return Caller(owner.store, key["access_key_id"], key["secret_access_key"])
+
+
+def requester_of(caller: Caller) -> Any:
+    gateway = caller.store.gateway
+    return resolve_credentials(gateway, caller.key, caller.token, gateway.clock.wall_ms()).requester

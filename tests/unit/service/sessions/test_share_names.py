@@ -3,13 +3,7 @@
 import json
 
 from rucket.service.overload.administrators import is_administrator
-from rucket.service.sessions.credentials import resolve_credentials
-from tests.unit.service.sessions.store import Caller, policy, reading
-
-
-def requester_of(caller):
-    gateway = caller.store.gateway
-    return resolve_credentials(gateway, caller.key, caller.token, gateway.clock.wall_ms()).requester
+from tests.unit.service.sessions.store import Caller, policy, reading, requester_of
 
 
 def test_sessions_and_service_keys_count_as_their_owner(store):

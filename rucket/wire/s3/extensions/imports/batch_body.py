@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import IncompleteBody, InvalidRequest, SlowDown
+from rucket.model.errors import IncompleteBody, InvalidRequest
 from rucket.model.imports import (
     BATCH_BYTES_MAX,
     CHANGES_MAX,
@@ -38,7 +38,6 @@ class BatchBody:
         self._body = body
         self._hashers = body.hashers()
         self._buffer = bytearray()
-        self._held_bytes = 0
         self.unread: Body | None = None
 
     async def read(self) -> list[tuple[Change, bytearray]]:
@@ -50,7 +49,9 @@ class BatchBody:
         (size_bytes,) = MANIFEST_LENGTH.unpack(await self._take(MANIFEST_LENGTH.size))
         if size_bytes > MANIFEST_BYTES_MAX:
             raise InvalidRequest(f"The manifest must not exceed {MANIFEST_BYTES_MAX} bytes.")
-        changes = decode_document(_MANIFEST, await self._take(size_bytes))
+        manifest = await self._take(size_bytes)
+        self._body.memory.add_parsed(manifest)
+        changes = decode_document(_MANIFEST, manifest)
         sizes = [
             each.size_bytes if isinstance(each, PutVersion) and not each.upload_id else 0
             for each in changes
@@ -70,13 +71,10 @@ class BatchBody:
 
     def close(self) -> None:
         """Returns the buffered bytes to the gateway's memory budget."""
-        self._body.memory.release(self._held_bytes)
+        self._body.memory.release()
 
     async def _take(self, size_bytes: int) -> bytearray:
-        held_bytes = self._held_bytes + size_bytes
-        if not self._body.memory.acquire_for_document(self._held_bytes, held_bytes):
-            raise SlowDown
-        self._held_bytes = held_bytes
+        self._body.memory.add(size_bytes)
         while len(self._buffer) < size_bytes:
             if not (chunk := await self._body.read()):
                 raise IncompleteBody("The request has less data than its manifest describes.")

@@ -23,7 +23,7 @@ from rucket.model.errors import (
     SlowDown,
 )
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.s3.protocol.body import (
     IncomingBytes,
     RequestBody,
@@ -63,7 +63,7 @@ def read(
     body_size_bytes_max: int = 500,
 ) -> bytes:
     """The payload of a body that comes in these pieces, verified."""
-    memory = memory or UploadMemory()
+    charge = MemoryCharge(memory or UploadMemory())
 
     async def body() -> bytes:
         tasks = AsyncioTasks(thread_count=1)
@@ -73,10 +73,13 @@ def read(
         )
         promises = parse_declared_digests(headers, context, checksum_covers_body=True)
         settings = replace(SETTINGS, body_size_bytes_max=body_size_bytes_max)
-        request_body = RequestBody(incoming, headers, context, promises, settings, tasks, memory)
+        request_body = RequestBody(incoming, headers, context, promises, settings, tasks, charge)
         return await read_small_body(request_body, size_bytes_max)
 
-    return asyncio.run(body())
+    try:
+        return asyncio.run(body())
+    finally:
+        charge.release()
 
 
 def count_read(pause_ms: int, piece: bytes, piece_count: int) -> int:

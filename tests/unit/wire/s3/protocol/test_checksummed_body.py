@@ -12,7 +12,7 @@ import pytest
 
 from rucket.model.checksums import ChecksumAlgorithm
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.upload_memory import UploadMemory
+from rucket.service.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.s3.protocol.body import (
     ChecksummedBody,
     IncomingBytes,
@@ -61,7 +61,7 @@ async def test_nothing_is_hashed_twice(
     incoming = IncomingBytes(transfer.receive, headers, tasks, FakeClock(), settings)
     promises = parse_declared_digests(headers, context, checksum_covers_body=True)
     request_body = RequestBody(
-        incoming, headers, context, promises, settings, tasks, UploadMemory()
+        incoming, headers, context, promises, settings, tasks, MemoryCharge(UploadMemory())
     )
     body = ChecksummedBody(request_body, kept)
     while piece := await body.read():

@@ -17,6 +17,7 @@ from rucket.state.rows import (
     bucket_prefix,
     decode_ordered,
 )
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.tombstones import decode_history_key
 from tests.simulation.product.lock_model import LEGAL_HOLD, Lock
 from tests.simulator.index import SimulatedSnapshot
@@ -89,6 +90,8 @@ class Contents:
         locks: the retention and the legal hold of each version in `versions`.
         added, removed: the versions that have ever entered and left `versions`.
         inherited: the versions with which the region has returned from a snapshot or a backup.
+        is_restored: whether the region was restored from a backup.
+        expired_alone: the versions that lifecycle rules removed before the region rejoined.
         past_blobs: the IDs of all blobs that the region has ever referenced.
         has_transitioned: whether the last change moved a version to another storage class.
         is_lost: whether the region has been destroyed, along with any unreplicated changes.
@@ -99,6 +102,7 @@ class Contents:
         self.buckets, self.versions, self.hidden = set(), set(), set()
         self.locks = {}
         self.added, self.removed, self.inherited = set(), set(), set()
+        self.is_restored, self.expired_alone = False, set()
         self.past_blobs = set()
         self.removed_buckets = set()
         self.position = 0
@@ -109,6 +113,11 @@ class Contents:
         self._rows = self._tables = None
         self._history = []
         self._bucket_names = {}
+
+    @property
+    def awaits_rejoin(self):
+        """Whether the region was restored from a backup, and has not joined its peers since."""
+        return self.is_restored and joined_region_name(self.snapshot) != self.name
 
     def watch(self, index_file):
         """Starts to observe the index of one of the region's nodes."""

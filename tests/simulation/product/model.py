@@ -3,7 +3,8 @@
 1. A version appears only if a client wrote it, or if a lifecycle rule added it as a delete marker.
 2. A version disappears only through a client's request or a rule that applied to it.
 3. A deleted version or bucket never returns to a region that had applied the deletion, unless the
-   operator decides to keep it or a lock defeats the deletion.
+   operator decides to keep it or a lock defeats the deletion. Rejoining also undoes what the rules
+   of a restored backup have removed, because those rules may be outdated.
 4. A move removes an object from a region only if that region has the object under its new name.
 5. The last copy of a locked version is never removed (`lock_model`).
 
@@ -204,7 +205,9 @@ class Model:
             self._activity.note(Feature.TRANSITION)
         self.locks.observe(region)
         for version in added:
-            if version in region.removed and not self.may_return(version):
+            if version in region.expired_alone:
+                region.expired_alone.remove(version)
+            elif version in region.removed and not self.may_return(version):
                 raise ResurrectionError(f"{version} has returned to {region.name}")
             self.holders[version].append(region)
             if version not in self.origins:
@@ -212,6 +215,8 @@ class Model:
         for version in removed:
             self.locks.check_removal(region, version)
             self._check_move(region, version)
+            if region.awaits_rejoin and not self._is_requested_in(region, version):
+                region.expired_alone.add(version)
         for version in (*removed, *sorted(region.hidden)):
             if version not in self.deleted:
                 self._check_removal(region, version)
@@ -265,6 +270,14 @@ class Model:
             or self._is_due(version, "expiration_days", version.created_s)
         ):
             raise MovedObjectMissingError(f"{region.name} removed {version}, but lacks {copies[0]}")
+
+    def _is_requested_in(self, region, version):
+        """Whether a client of this region may have removed a version."""
+        return any(
+            each.version_id == version.version_id or (version.is_null and not each.version_id)
+            for each in self._requests[version.path]
+            if each.region is region
+        )
 
     def _is_deleted_by_id(self, version):
         requests = self._requests[version.path]

@@ -49,6 +49,7 @@ class Backup:
         """Returns a region that was restored and used without ``[geo]``, and now has peers."""
         deployment, name = self._deployment, destroyed.name
         region = Region(deployment, name, (), 1, keys=destroyed.keys)
+        region.contents.is_restored = True
         region.start()
         target = destroyed.outside.backups
         restore = partial(procedures.restore, deployment, region.nodes[0], target, self._backup)

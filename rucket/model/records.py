@@ -159,6 +159,7 @@ class Move(Record, frozen=True):
         source: the version that was moved.
         bucket_name, key, version: the replacement.
         shares_data: whether the replacement has the same stored bytes as the source.
+        earlier: in a tombstone, the earlier moves from the same key, newest first.
     """
 
     source: VersionName
@@ -166,6 +167,7 @@ class Move(Record, frozen=True):
     key: str
     version: VersionName
     shares_data: bool = True
+    earlier: tuple[Move, ...] = ()
 
 
 class ObjectMetadata(Record, frozen=True):

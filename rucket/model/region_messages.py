@@ -30,6 +30,7 @@ from rucket.model.records import (
     UNDECODABLE,
     BucketState,
     Hlc,
+    Move,
     ObjectMetadata,
     Record,
     StreamPosition,
@@ -139,6 +140,7 @@ class SentVersion(Record, frozen=True, tag=1):
         is_kept: whether an operator has decided to keep this undecided version.
         origin: the name under which the sender's data was replicated before the sender was
             restored or renamed, if it was.
+        awaited: the moves whose sources this version replaces (`rucket.service.geo.move_guard`).
     """
 
     bucket: int
@@ -151,15 +153,21 @@ class SentVersion(Record, frozen=True, tag=1):
     former_names: tuple[tuple[str, VersionName], ...] = ()
     is_kept: bool = False
     origin: str = ""
+    awaited: tuple[Move, ...] = ()
 
 
 class SentRemoval(Record, frozen=True, tag=2):
-    """A version that was permanently deleted."""
+    """A version that was permanently deleted.
+
+    Attributes:
+        awaited: the moves that this deletion completes (`rucket.service.geo.move_guard`).
+    """
 
     bucket_name: str
     key: str
     version: VersionName
     tombstone: Tombstone
+    awaited: tuple[Move, ...] = ()
 
 
 class SentUser(Record, frozen=True, tag=3):
@@ -261,6 +269,12 @@ class Result(enum.IntEnum):
 
     The receiver also reports this for a version that it may have deleted before its purge horizon.
     The sender keeps that version, and the comparison reports it as undecided.
+    """
+
+    NEEDS_REPLACEMENT = 6
+    """The change would remove a moved object, whose new name has not arrived.
+
+    Only a change with `awaited` moves gets this result, so earlier releases never receive it.
     """
 
 

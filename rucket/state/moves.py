@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.records import Move, VersionName
+from rucket.model.records import NULL_VERSION, Move, VersionName
 from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
+from rucket.state.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
@@ -39,6 +40,20 @@ def find_former_version(
         if bucket is not None and (found := find_version(snapshot, bucket.bucket_id, key, version)):
             return (bucket_name, key), found
     return None
+
+
+def moves_in(link: Move | None) -> tuple[Move, ...]:
+    """Returns the moves that a tombstone's or a delete marker's link lists."""
+    return () if link is None else (link, *link.earlier)
+
+
+def stored_moves(snapshot: Snapshot, bucket_name: str, key: str) -> tuple[Move, ...]:
+    """Returns the known moves that have removed a null version from a key."""
+    bucket = find_bucket(snapshot, bucket_name)
+    marker = bucket and find_version(snapshot, bucket.bucket_id, key, NULL_VERSION)
+    tombstone = find_tombstone(snapshot, bucket_name, key)
+    links = tombstone.move if tombstone else None, marker[0].move if marker else None
+    return tuple(move for link in links for move in moves_in(link))
 
 
 def move_of_rename(command: RenameObject, hlc: int) -> Move:

@@ -37,7 +37,7 @@ from rucket.state.rows import (
 from rucket.state.version_removal import Overwrite, checks_removals, lifted_locks, lock_refusal
 
 if TYPE_CHECKING:
-    from rucket.model.records import ObjectMetadata, Tombstone
+    from rucket.model.records import Move, ObjectMetadata, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import ForgetHistory
     from rucket.state.deferred_deletions import Removal
@@ -45,6 +45,8 @@ if TYPE_CHECKING:
 
 _U64 = struct.Struct(">Q")
 _U64_MAX = 2**64 - 1
+
+EARLIER_MOVES_MAX = 7
 
 
 def history_key(bucket_name: str, key: str, version: VersionName = NULL_VERSION) -> bytes:
@@ -116,9 +118,20 @@ def record_deletion(
     name = NULL_VERSION if removed.is_null_version else name_of(removed)
     if checks_removals(transaction):
         checked = with_terms(tombstone, lifted_locks(removed, grounds), grounds.now_ms)
-        merged = merged_tombstones(find_tombstone(transaction, *location, name), checked)
+        known = find_tombstone(transaction, *location, name)
+        if known is not None and known.move is not None:
+            checked = msgspec.structs.replace(checked, move=_with_earlier(checked.move, known.move))
+        merged = merged_tombstones(known, checked)
         tombstone = msgspec.structs.replace(merged, noted_hlc=tombstone.noted_hlc)
     put_tombstone(transaction, *location, name, tombstone)
+
+
+def _with_earlier(move: Move | None, known: Move) -> Move:
+    """Keeps the links of a replaced tombstone, because a region may still have their sources."""
+    if move is None:
+        return known
+    earlier = msgspec.structs.replace(known, earlier=()), *known.earlier
+    return msgspec.structs.replace(move, earlier=earlier[:EARLIER_MOVES_MAX])
 
 
 def applies_to_bucket(snapshot: Snapshot, bucket_name: str, tombstone: Tombstone) -> bool:

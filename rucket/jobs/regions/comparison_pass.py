@@ -329,6 +329,8 @@ class ComparisonPass:
                 for index, result in enumerate(response.results):
                     if result is Result.WANTED and (cause := await self._transfer(sent, index)):
                         errors[changes[sent.sources[index]]] = cause
+                    elif result is Result.NEEDS_REPLACEMENT:
+                        errors[changes[sent.sources[index]]] = sent.as_premature(index).reason
             changes = changes[sent.change_count :]
         return errors
 

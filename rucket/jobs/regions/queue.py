@@ -265,6 +265,8 @@ class ChangeQueue(Generic[M]):
         for index, result in enumerate(results):
             if result is Result.CLASHES:
                 self._skip(sent.as_pending(index, _CLASHES))
+            elif result is Result.NEEDS_REPLACEMENT:
+                self._skip(sent.as_premature(index))
             elif result is Result.WANTED:
                 self._request_data(items[sent.sources[index]], sent, index)
         self._link.status.count_sent(len(results) - results.count(Result.WANTED))

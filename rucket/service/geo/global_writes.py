@@ -20,7 +20,7 @@ from rucket.model.region_messages import Result
 from rucket.service.geo.delivery import MERGED, deliver
 from rucket.service.geo.grant_order import order_of_global_write
 from rucket.service.geo.key_state import state_of
-from rucket.service.geo.moves import require_replacements
+from rucket.service.geo.moves import links_of, require_replacements
 from rucket.service.geo.peers import Peer, majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import VersionChange, changes_of
@@ -139,7 +139,10 @@ class GlobalWrites:
         )
         for _ in range(_ROUNDS_MAX):
             results = await deliver(peer, self._outgoing, batch)
-            if Result.WANTED not in results:  # Otherwise, a version vanished during its transfer.
+            if Result.NEEDS_REPLACEMENT in results:
+                sender = self._settings.region, self._index, self._outgoing
+                await require_replacements(*sender, peer, links_of(changes), is_scan=True)
+            elif Result.WANTED not in results:  # Otherwise, a version vanished during its transfer.
                 if not results <= accepted:
                     return False
                 changes = await self._index.resolve(self._remaining, bucket, changes, batch)

@@ -31,6 +31,7 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.key_sync import PULL_TIMEOUT_S
+from rucket.service.geo.move_guard import has_replacement
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import is_home_region
 from rucket.service.notifications.origins import caused_by
@@ -126,6 +127,11 @@ class HomeRegionWrites:
         if bucket is None or bucket.owner_id != write.owner_id:
             raise RegionRejectedError(f"bucket {command.bucket_name} has not been replicated yet")
         command = msgspec.structs.replace(command, bucket_id=bucket.bucket_id)
+        move = command.move if isinstance(command, DeleteObject) else None
+        if move is not None and not await context.index.look_up(has_replacement, move):
+            raise RegionRejectedError(
+                f"the moved object {move.bucket_name}/{move.key} has not been replicated yet"
+            )
         outcome: Record
         if isinstance(command, PutObject | CompleteMultipartUpload):
             assert write.version is not None, "checked when the message was decoded"

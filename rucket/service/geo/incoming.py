@@ -6,7 +6,8 @@ A batch is applied in this order: deletions, buckets, users and access keys, ent
 versions, which are merged concurrently. Deletions come first, because a bucket that was deleted in
 another region is kept here unless it is empty. A bucket that was deleted here is restored only
 together with a live version (`rucket.state.rules.bucket_revival`). Only renamed objects precede the
-deletions (`rucket.service.geo.renames`).
+deletions (`rucket.service.geo.renames`). No change removes a moved object before its replacement is
+here (`rucket.service.geo.move_guard`).
 
 A small version arrives with its data. If the data is missing, the result is WANTED and the sender
 transfers it in pieces. If a change's timestamp is ahead of the local clock, the result is AHEAD and
@@ -45,6 +46,7 @@ from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.admission import admit_changes
 from rucket.service.geo.early_changes import receive_early_changes
 from rucket.service.geo.grant_order import record_relayed_holds
+from rucket.service.geo.move_guard import must_keep_source
 from rucket.service.geo.received_data import store_received, store_streams
 from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
 from rucket.service.identity.key_wrapping import import_entity
@@ -146,6 +148,8 @@ class IncomingChanges:
         if 0 <= ahead_ms <= REMOTE_SKEW_MS_MAX:
             await self._context.tasks.sleep((ahead_ms + 1) / _MS_PER_S)
         results: list[Result] = [Result.TAKEN] * len(batch.changes)
+        if self._context.cluster is not None and any(map(_depends_on_move, batch.changes)):
+            await self._context.cluster.read_barrier()  # A stale index may lack the source.
         if not await self._apply_renames(batch):
             return BatchResponse((Result.AHEAD,) * len(results), max(0, ahead_ms))
         await self._apply_all(batch, SentRemoval, results)
@@ -181,8 +185,6 @@ class IncomingChanges:
         context = self._context
         if not (versions := renames_in(batch)):
             return True
-        if context.cluster is not None:
-            await context.cluster.read_barrier()
         found = await context.index.query(
             lambda snapshot: [find_local_rename(snapshot, batch, each) for each in versions]
         )
@@ -201,6 +203,8 @@ class IncomingChanges:
             destination = rename.command.bucket_name, rename.sent.key
             if destination in tombstones and destination not in sources:
                 await self._apply_change(batch, tombstones[destination])
+            if await self._is_premature(batch, rename.sent):
+                return
             current = await context.index.look_up(find_local_rename, batch, rename.sent)
             if current is not None:
                 command = msgspec.structs.replace(current.command, commit_id=self._new_id())
@@ -348,12 +352,25 @@ class IncomingChanges:
     async def _apply_change(self, batch: Batch, change: SentVersion | SentRemoval) -> Result:
         if self._is_ahead(_timestamp_ms(batch, change)):
             return Result.AHEAD
+        if await self._is_premature(batch, change):
+            return Result.NEEDS_REPLACEMENT
         if isinstance(change, SentRemoval):
             return await self._apply_removal(change)
         result = await self._apply_version(batch.buckets[change.bucket], change)
         if change.upload_id and result in (Result.TAKEN, Result.GONE):
             await self._end_transfers(change)
         return result
+
+    async def _is_premature(self, batch: Batch, change: SentVersion | SentRemoval) -> bool:
+        # A backup has no name. Its restore ends with every replacement, and serves no clients.
+        if not change.awaited or not batch.region:
+            return False
+        name = (
+            change.bucket_name
+            if isinstance(change, SentRemoval)
+            else batch.buckets[change.bucket].name
+        )
+        return await self._context.index.look_up(must_keep_source, name, change)
 
     async def _end_transfers(self, sent: SentVersion) -> None:
         """Release all transfers of a merged version. Several regions may have started a
@@ -539,6 +556,12 @@ class IncomingChanges:
                 metadata, encryption=upload.template.encryption, streams=tuple(streams)
             )
         return metadata, Content(extents=tuple(extents))
+
+
+def _depends_on_move(change: SentChange) -> bool:
+    if isinstance(change, SentVersion):
+        return bool(change.former_names or change.awaited)
+    return isinstance(change, SentRemoval) and bool(change.awaited)
 
 
 def _target_of(

@@ -10,7 +10,8 @@ the replication stream, but sooner. A pull includes small bodies and waits for t
 large bodies.
 
 A stream carries only its own region's writes, and that region may be down. If a large version was
-written in a third region, a pull therefore asks the peer to relay it.
+written in a third region, a pull therefore asks the peer to relay it. The same request brings the
+new name of a moved object, without which this region refuses to delete the old name.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, delive
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.key_histories import read_histories
 from rucket.service.geo.key_state import newest_versions, removals_of, state_of
-from rucket.service.geo.moves import require_replacements
+from rucket.service.geo.moves import links_of, require_replacements
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
@@ -120,6 +121,7 @@ class KeySync:
                     peer.messages, TIMEOUT_S, peer.region.send_changes, encoded.batch
                 )
                 results = zip(encoded.sources, response.results, strict=True)
+                await self._send_replacements(peer, subset, response.results)
                 wanted += [subset[source] for source, result in results if result not in MERGED]
                 gone.extend(
                     ObjectRef(sent.key, name_of(sent.metadata))
@@ -186,13 +188,15 @@ class KeySync:
         missing = await self._context.index.resolve(self._unsettled, bucket_name, refs, settled)
         wanted: tuple[ObjectRef, ...] = ()
         while True:
-            encoded = await self._encode(
-                await self._context.index.resolve(self._changes, bucket_name, refs, removals_of)
+            removals = await self._context.index.resolve(
+                self._changes, bucket_name, refs, removals_of
             )
+            encoded = await self._encode(removals)
             request = KeyRequest(encoded.batch, bucket_name, tuple(missing), with_data, wanted)
             reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
             if reply is None:
                 return None
+            await self._send_replacements(peer, removals, reply.results)
             merged = await self._merge(reply.batch)
             unmerged = [change for change, result in merged if result is not Result.TAKEN]
             versions = [each for each in unmerged if isinstance(each, SentVersion)]
@@ -211,12 +215,27 @@ class KeySync:
                 raise StillReplicatingError(
                     f"changes to bucket {bucket_name} have not arrived from region {peer.name}"
                 )
+            wanted = _moved(merged)
             if clock.monotonic_s() - started_s >= _RELAY_AFTER_S:
-                wanted = _written_elsewhere(merged, peer.name)[:_RELAYS_MAX]
+                wanted += _written_elsewhere(merged, peer.name)
+            wanted = wanted[:_RELAYS_MAX]
             with_data = min(sizes, default=math.inf) <= SMALL_SIZE_BYTES_MAX
             if not (is_merged and reply.object_count):
                 await self._context.tasks.sleep(pause_s)
                 pause_s = min(pause_s + RETRY_PAUSE_S / 2, _POLL_PAUSE_S_MAX)
+
+    async def _send_replacements(
+        self, peer: Peer, changes: Sequence[Change], results: Sequence[Result]
+    ) -> None:
+        """Delivers the moved objects without which a peer has refused some of the changes."""
+        if Result.NEEDS_REPLACEMENT in results:
+            with suppress(TimeoutError):  # The caller then reports the changes as missing.
+                await peer.messages.within(TIMEOUT_S, self._require_replacements(peer, changes))
+
+    async def _require_replacements(self, peer: Peer, changes: Sequence[Change]) -> None:
+        region, index = self._context.settings.region, self._context.index
+        links = links_of(changes)
+        await require_replacements(region, index, self._outgoing, peer, links, is_scan=True)
 
     async def confirm(
         self, peer: Peer, bucket_name: str, changes: Sequence[Change]
@@ -275,7 +294,9 @@ class KeySync:
         for change in await self._context.index.resolve(
             self._changes, request.bucket_name, request.wanted, state_of
         ):
-            is_new = isinstance(change, VersionChange) and (peer.name, change) not in self._relays
+            is_new = (
+                not isinstance(change, BucketChange) and (peer.name, change) not in self._relays
+            )
             if is_new and len(self._relays) < _RELAYS_MAX:
                 self._relays.add((peer.name, change))
                 self._context.tasks.spawn(self._relay(peer, change), "relay version")
@@ -283,6 +304,7 @@ class KeySync:
     async def _relay(self, peer: Peer, change: Change) -> None:
         try:
             with suppress(OperatingError):
+                await self._require_replacements(peer, [change])
                 await deliver(peer, self._outgoing, await self._encode([change], with_data=True))
         finally:
             self._relays.discard((peer.name, change))
@@ -419,6 +441,15 @@ def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
         return False
     known = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
     return is_known(snapshot, known, change.tombstone)
+
+
+def _moved(merged: Sequence[tuple[SentChange, Result]]) -> tuple[ObjectRef, ...]:
+    """Returns the keys whose changes wait for the replacement of a moved object."""
+    return tuple(
+        ObjectRef(change.key)
+        for change, result in merged
+        if result is Result.NEEDS_REPLACEMENT and isinstance(change, SentVersion | SentRemoval)
+    )
 
 
 def _written_elsewhere(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.records import NULL_VERSION
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.moves import former_name
+from rucket.state.moves import former_name, moves_in, stored_moves
 from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket, find_statistics
 from rucket.state.tombstones import find_tombstone
@@ -64,15 +64,15 @@ def find_dependent_deletions(
     Args:
         is_scan: Whether the changes come from stored rows instead of the log.
     """
-    links = {
-        change: move
+    links = [
+        (change, move)
         for change in changes
         if isinstance(change, VersionChange | RemovalChange)
-        and (move := _move_of(snapshot, change, is_scan=is_scan)) is not None
-    }
-    chains = _Chains(snapshot, {_source_of(change, move): move for change, move in links.items()})
+        for move in moves_in(_move_of(snapshot, change, is_scan=is_scan))
+    ]
+    chains = _Chains(snapshot, {_source_of(change, move): move for change, move in links})
     found: dict[Place, DependentDeletion] = {}
-    waiting = list(links.items())
+    waiting = list(links)
     for change, move in waiting:
         source = _source_of(change, move)
         if source in found or (replacement := chains.replacement_of(source, move)) is None:
@@ -81,9 +81,9 @@ def find_dependent_deletions(
         tombstone = find_tombstone(snapshot, *destination)
         cleared = None if tombstone is None else RemovalChange(0, *destination)
         found[source] = DependentDeletion(change, source, replacement, cleared)
-        if cleared is not None and tombstone is not None and tombstone.move is not None:
+        if cleared is not None and tombstone is not None:
             # The replacement overwrites an object that has been moved too.
-            waiting.append((cleared, tombstone.move))
+            waiting += [(cleared, each) for each in moves_in(tombstone.move)]
     return list(found.values())
 
 
@@ -136,7 +136,7 @@ class _Chains:
     """Follows an object that has been moved several times. Each link is followed only once.
 
     Args:
-        logged: The links in the log, by source. A stored link is lost if its key is deleted again.
+        logged: The links in the log, by source. A tombstone keeps only its latest links.
     """
 
     def __init__(self, snapshot: Snapshot, logged: dict[Place, Move]) -> None:
@@ -166,15 +166,13 @@ class _Chains:
             if find_version(self._snapshot, bucket_id, place.key, place.version) is not None:
                 end = _End(bucket_id, place, shares_data=True)
                 break
-            move = self._logged.get(place) or self._stored_move(bucket_id, place)
+            move = self._logged.get(place) or self._stored_move(place)
         for move in reversed(path):
             if end is not None and not move.shares_data:
                 end = end._replace(shares_data=False)
             self._ends[move] = end
         return end
 
-    def _stored_move(self, bucket_id: int, place: Place) -> Move | None:
-        tombstone = find_tombstone(self._snapshot, place.bucket_name, place.key)
-        marker = find_version(self._snapshot, bucket_id, place.key, NULL_VERSION)
-        moves = tombstone.move if tombstone else None, marker[0].move if marker else None
-        return next((each for each in moves if each and each.source == place.version), None)
+    def _stored_move(self, place: Place) -> Move | None:
+        moves = stored_moves(self._snapshot, place.bucket_name, place.key)
+        return next((each for each in moves if each.source == place.version), None)

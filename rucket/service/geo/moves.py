@@ -6,7 +6,8 @@
 
 The peer usually takes the data from the source (`rucket.service.geo.renames`), so the wait is two
 round trips. The data is transferred only if the move encrypted it again, or if the peer runs an
-earlier release. The sender enforces this order, so the order also protects such a peer.
+earlier release. The peer enforces this order (`rucket.service.geo.move_guard`). Delivering the
+replacement first avoids a refusal, and also protects a peer that cannot enforce the order.
 """
 
 from __future__ import annotations
@@ -32,11 +33,11 @@ from rucket.service.geo.move_links import (
 )
 from rucket.service.geo.pending import PendingVersion
 from rucket.service.geo.sending import send_in_pieces
-from rucket.state.changes import VersionChange
+from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.object_versions import name_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.ports.regions import PeerRegion
@@ -55,6 +56,13 @@ _ROUNDS_WITH_DATA: Final = False, False, True
 
 class _Read(Protocol):
     def __call__(self, find: Callable[[Snapshot], T], /) -> Awaitable[T]: ...
+
+
+def links_of(changes: Iterable[Change]) -> list[Change]:
+    """Returns the stored deletions that may link the keys of some changes to replacements."""
+    objects = [each for each in changes if isinstance(each, VersionChange | RemovalChange)]
+    tombstones = (RemovalChange(0, each.bucket_name, each.key) for each in objects)
+    return list(dict.fromkeys([*tombstones, *(e for e in objects if isinstance(e, VersionChange))]))
 
 
 def _as_pending(deletion: DependentDeletion) -> PendingVersion:
@@ -239,6 +247,7 @@ async def require_replacements(
     changes: Sequence[Change],
     *,
     is_decider: bool = False,
+    is_scan: bool = False,
 ) -> None:
     """Like `MoveOrder.prepare`, for changes that a gateway must send in full.
 
@@ -248,5 +257,5 @@ async def require_replacements(
     order = MoveOrder(
         region, peer.messages, index.query, outgoing, peer.region, is_decider=is_decider
     )
-    if len(await order.prepare(changes)) < len(changes):
+    if len(await order.prepare(changes, is_scan=is_scan)) < len(changes):
         raise RegionRejectedError(f"a moved object cannot be delivered to region {peer.name}")

@@ -11,11 +11,18 @@ re-encoding replace blobs. The row is therefore read again whenever a read fails
 from __future__ import annotations
 
 from contextlib import nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 import msgspec
 
-from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError, MissingBlobError
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    EncryptionKeyError,
+    MissingBlobError,
+    RegionRejectedError,
+)
 from rucket.model.names import BlobId
 from rucket.model.region_messages import (
     CHANGES_PER_BATCH_MAX,
@@ -28,6 +35,8 @@ from rucket.model.region_messages import (
     SentUser,
     SentVersion,
 )
+from rucket.service.geo.comparison.notes import purged_hlc
+from rucket.service.geo.move_guard import awaited_moves
 from rucket.service.geo.pending import PendingVersion
 from rucket.service.geo.rejoining import former_name
 from rucket.service.identity.key_wrapping import export_entity
@@ -131,6 +140,23 @@ class OutgoingBatch(NamedTuple):
     def as_pending(self, index: int, reason: str) -> PendingVersion:
         """Describes the version at `index` as undelivered."""
         return _as_pending(self.batch.buckets, self.batch.changes[index], reason)
+
+    def as_premature(self, index: int) -> PendingVersion:
+        """Describes a change that the other region has refused with `NEEDS_REPLACEMENT`."""
+        sent = self.batch.changes[index]
+        assert isinstance(sent, SentVersion | SentRemoval), "only objects can be moved"
+        if not sent.awaited:
+            raise RegionRejectedError("the other region waits for a move that was not reported")
+        move = sent.awaited[0]
+        reason = (
+            f"the object was moved to {move.bucket_name}/{move.key}, which must arrive first. If "
+            "no region has that object, move or delete the old name in the receiving region"
+        )
+        if isinstance(sent, SentVersion):
+            return self.as_pending(index, reason)
+        return PendingVersion(
+            0, sent.bucket_name, sent.key, move.version, 0, reason, is_removal=True
+        )
 
     def is_small(self, index: int) -> bool:
         """Returns whether a version's data is small enough to include in a batch."""
@@ -342,6 +368,7 @@ class _BatchBuilder:
 
     def add_change(self, snapshot: Snapshot, change: Change, source: int) -> None:
         """Adds the messages for a change."""
+        horizon = partial(purged_hlc, snapshot)
         match change:
             case VersionChange():
                 state = self._state(snapshot, change.bucket_name)
@@ -361,12 +388,15 @@ class _BatchBuilder:
                         winner=winner,
                         former_names=change.former_names,
                         origin="" if origin is None else origin or metadata.home_region,
+                        awaited=awaited_moves(snapshot, version_ref[:2], metadata, horizon),
                     )
                     self._add(sent, source, version_content)
             case RemovalChange():
                 removal = find_removal(snapshot, change)
                 if removal is not None:
-                    self._add(SentRemoval(change.bucket_name, change.key, *removal), source)
+                    location = change.bucket_name, change.key
+                    awaited = awaited_moves(snapshot, location, removal[1], horizon)
+                    self._add(SentRemoval(*location, *removal, awaited), source)
             case BucketChange():
                 state = find_changed_bucket(snapshot, change)
                 if state is not None:

@@ -1,18 +1,25 @@
 """A region that had an object has it under some name at every moment of a move."""
 
 import itertools
+from functools import partial
 
 import pytest
+from msgspec import structs
 
 from rucket.jobs.regions import window as region_window
+from rucket.model.key_messages import ObjectRef
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo import renames, sending
+from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.key_state import state_of
 from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.pending import pending_versions
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state.commands import EndStream
 from rucket.state.rows import find_bucket, find_object
 from rucket.wire.s3.extensions import transfers
-from tests.simulation.geo.coordinated import NAMES, run_coordinated, status_of
+from tests.simulation.geo.coordinated import NAMES, run_coordinated, status_of, with_coordination
 from tests.simulation.geo.run import small_limits
 from tests.simulation.geo.ways import Way
 from tests.unit.service.encryption.keys import ring
@@ -63,6 +70,11 @@ async def _move(regions, *paths):
     for source, target in itertools.pairwise(paths):
         headers = {"x-amz-copy-source": f"/{source}"}
         await regions.do("eu", f"POST /{target}?x-rucket-move=", headers=headers)
+
+
+def _coordinated(regions, name):
+    gateway, machine = regions._gateways[name], regions.regions[name].machine
+    return with_coordination(gateway, machine, gateway.tasks._process, regions.links)
 
 
 def _names(regions, region, paths):
@@ -252,5 +264,81 @@ def test_the_home_region_has_the_replacement_before_it_deletes_the_source(monkey
         await regions.tasks.sleep(5)
         for name in NAMES:
             await regions.do(name, "HEAD /two/key")
+
+    run_coordinated(story)
+
+
+@pytest.mark.parametrize("versioning", ["", "Enabled", "Suspended"])
+def test_a_fetch_of_the_old_key_brings_the_new_name_first(pieces, versioning):
+    async def story(regions):
+        await _prepare(regions, versioning=versioning)
+        regions.stall_replication()
+        pieces.clear()
+        await _move(regions, "one/key", "two/key")
+        gateway = _coordinated(regions, "us")
+        keys = coordinator_of(gateway).keys
+        await gateway.tasks.spawn(keys.pull(keys.peers["eu"], "one", [ObjectRef("key")]), "pull")
+
+        assert status_of(await regions.send("us", "HEAD /one/key")) == 404
+        assert (await regions.do("us", "GET /two/key")).body.decode() == BODY
+        assert pieces == []
+
+    run_coordinated(story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("versioning", ["", "Enabled"])
+def test_a_deletion_that_a_region_passes_on_without_the_new_name_stays_pending(versioning):
+    async def story(regions):
+        await _prepare(regions, versioning=versioning)
+        regions.stall_replication()
+        await _move(regions, "one/key", "two/key")
+        await regions.tasks.sleep(7)
+        await _pass_on_only_the_deletion(regions)
+        regions.streams.cut = {link for link in regions.streams.cut if "eu" in link}
+        await regions.tasks.sleep(5)
+        assert (await regions.do("us", "GET /one/key")).body.decode() == BODY
+        (pending,) = _pending(regions)
+        assert "the object was moved to two/key" in pending.reason
+
+        regions.streams.cut.clear()
+        await regions.tasks.sleep(15)
+        await regions.converge()
+        assert _pending(regions) == []
+        assert (await regions.do("us", "GET /two/key")).body.decode() == BODY
+
+    run_coordinated(story)
+
+
+def _pending(regions):
+    return regions._gateways["ap"].index.read(
+        lambda snapshot: pending_versions(snapshot, STREAM_PREFIX + "us", 10)
+    )
+
+
+async def _pass_on_only_the_deletion(regions):
+    """Gives ap the state of an unfinished backfill, and makes it start a full sync of us."""
+    eu, ap = _coordinated(regions, "eu"), regions._gateways["ap"]
+    with eu.index.snapshot() as snapshot:
+        changes = state_of(snapshot, find_bucket(snapshot, "one"), ObjectRef("key"))
+    build = partial(coordinator_of(eu).outgoing.build_batch, changes, with_data=False)
+    batch = (await eu.tasks.run_blocking(build)).batch
+    await ap.commits.commit(EndStream(b"e" * 16, STREAM_PREFIX + "us"))
+    # Without a name, the batch counts as part of a restore, which has no source to protect.
+    await ap.tasks.spawn(IncomingChanges(ap).apply(structs.replace(batch, region="")), "backfill")
+
+
+def test_two_objects_can_swap_their_names():
+    async def story(regions):
+        await _prepare(regions)
+        await regions.do("eu", "PUT /one/other", "y" * len(BODY))
+        await regions.converge()
+        regions.stall_replication()
+        await _move(regions, "one/key", "one/spare")
+        await _move(regions, "one/other", "one/key")
+        await _move(regions, "one/spare", "one/other")
+        await _lose_log_positions(regions)
+        await regions.converge()
+        assert (await regions.do("us", "GET /one/other")).body.decode() == BODY
 
     run_coordinated(story)

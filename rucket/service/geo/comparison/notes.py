@@ -217,13 +217,18 @@ def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     return min((state.compared_hlc for state in states), default=0)
 
 
+def purged_hlc(snapshot: Snapshot) -> int:
+    """Returns the timestamp of the newest tombstone that is known to have been purged, or 0."""
+    return _timestamp(snapshot, _PURGED_KEY) or 0
+
+
 def recorded_horizon(snapshot: Snapshot, settings: ServiceSettings) -> Horizon:
     """Returns the horizon of the purges that are known to have happened."""
-    if not (purged_hlc := _timestamp(snapshot, _PURGED_KEY)):
+    if not (hlc := purged_hlc(snapshot)):
         return Horizon()
     note = stream_note(snapshot, STREAM, _MEMBERS_KEY)
     members = _inferred_members(snapshot, settings) if note is None else _NAMES.decode(note)
-    return Horizon(purged_hlc, members)
+    return Horizon(hlc, members)
 
 
 def baseline_hlc(snapshot: Snapshot, now_ms: int) -> int:
@@ -240,7 +245,7 @@ def purge_horizon(snapshot: Snapshot, now_ms: int) -> int:
 
     If a newer version is absent and has no tombstone, this region has never deleted that version.
     """
-    return max(baseline_hlc(snapshot, now_ms), _timestamp(snapshot, _PURGED_KEY) or 0)
+    return max(baseline_hlc(snapshot, now_ms), purged_hlc(snapshot))
 
 
 async def record_baseline(context: ServiceContext) -> None:

@@ -61,10 +61,24 @@ class VersionDigests:
 
     Only digests that are known to describe the plaintext are used. A version with SSE-C or SSE-KMS
     has none that this region can compute.
+
+    Args:
+        presumes_etag: Whether to use an ETag that may not describe the plaintext, if there is no
+            other digest. A match then proves the data, but a mismatch proves nothing.
     """
 
-    def __init__(self, metadata: ObjectMetadata) -> None:
+    def __init__(self, metadata: ObjectMetadata, *, presumes_etag: bool = False) -> None:
         self._digests = [] if hides_content(metadata.encryption) else _digests_of(metadata)
+        if presumes_etag and not self._digests:
+            sizes = [part.size_bytes for part in metadata.parts] if "-" in metadata.etag else []
+            self._digests = [
+                _Digest("ETag", ChecksumAlgorithm.MD5, metadata.etag, bytes.hex, sizes)
+            ]
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether any data would pass."""
+        return not self._digests
 
     def update(self, data: Buffer) -> None:
         """Adds the next bytes."""

@@ -10,13 +10,16 @@ are reused. `MoveExtent` applies only if the row still has the extent, so a conc
 deletion wins. The metadata of the version never changes, and Object Lock is not involved.
 
 SSE-S3 data is encrypted with its original key and nonces. Encrypting other plaintext in that way
-would break AES-GCM, so such data is always verified first, and stored in a second pass.
+would break AES-GCM, so such data is always verified first, and stored in a second pass. The proof
+is a digest, or a region whose replica has the same key and nonces. Data that still decrypts is
+never replaced with different data.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections import OrderedDict
+from contextlib import suppress
 from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -34,6 +37,7 @@ from rucket.service.geo.refetch.stored_versions import (
     StoredVersion,
     identity_of,
     raise_if_inconclusive,
+    sealed_identity_of,
 )
 from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
 from rucket.state.commands import MoveExtent
@@ -106,7 +110,7 @@ class VersionFetcher:
             damage = await version.find_damage(context.tasks)
             if damage is None:
                 return is_replaced
-            if not damage.extents:
+            if not damage.extents or (damage.is_mismatch and version.is_resealed):
                 raise DataUnavailableError(f"{damage.reason}. Upload the object again")
             try:
                 await self._replace(lost, version, damage.extents, trusts=not damage.is_mismatch)
@@ -135,7 +139,15 @@ class VersionFetcher:
     ) -> None:
         """Tries each region as the first source, and finally distrusts all local data too."""
         names, mismatch = self._sources.names, None
-        for trusts_local in (True, False) if trusts else (False,):
+        if version.is_resealed and VersionDigests(version.metadata).is_empty:
+            transfer = _Transfer(self._context, self._sources, lost, version, names)
+            transfer.needs_same_key = True
+            with suppress(DataUnavailableError):
+                await self._run(transfer, extents)
+                return
+        # Encrypted pieces that are still readable have used their nonces, even if they are wrong.
+        distrusts = () if version.is_resealed else (False,)
+        for trusts_local in (True, *distrusts) if trusts else distrusts:
             for first in range(len(names)):
                 order = names[first:] + names[:first]
                 transfer = _Transfer(self._context, self._sources, lost, version, order)
@@ -151,7 +163,8 @@ class VersionFetcher:
     async def _run(self, transfer: _Transfer, extents: Collection[Extent]) -> None:
         context, version = self._context, transfer.version
         deadline_s = context.clock.monotonic_s() + UNCOMMITTED_S_MAX
-        digests, wanted = VersionDigests(version.metadata), set(extents)
+        needs_digest = version.is_resealed and not transfer.needs_same_key
+        digests, wanted = VersionDigests(version.metadata, presumes_etag=needs_digest), set(extents)
         hashes: dict[Extent, bytes] = {}
         try:
             for extent, pieces in groupby(version.pieces(), attrgetter("extent")):
@@ -203,6 +216,7 @@ class _Transfer:
 
     Attributes:
         copies: The new blobs, by the extent that each replaces.
+        needs_same_key: Whether only a region with the same data key and nonces may supply data.
         used: The regions that have supplied data.
     """
 
@@ -217,6 +231,7 @@ class _Transfer:
         self.lost = lost
         self.version = version
         self.trusts_local = True
+        self.needs_same_key = False
         self.copies: dict[Extent, Extent] = {}
         self.used: set[str] = set()
         self._context = context
@@ -276,7 +291,8 @@ class _Transfer:
                 return await self._context.tasks.run_blocking(self.version.read, piece)
             except UNREADABLE as error:
                 raise_if_inconclusive(error)
-        lost, identity = self.lost, identity_of(self.version.metadata)
+        identify = sealed_identity_of if self.needs_same_key else identity_of
+        lost, identity = self.lost, identify(self.version.metadata)
         span = piece.common.offset, piece.common.size_bytes
         request = DataRead(lost.bucket_name, lost.key, lost.version, identity, *span)
         name, data = await self._sources.read(request, self._order)

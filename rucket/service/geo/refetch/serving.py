@@ -8,7 +8,7 @@ from rucket.model.crc32c import crc32c
 from rucket.model.encryption import hides_content
 from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError
 from rucket.model.refetch_messages import DataReply
-from rucket.service.geo.refetch.stored_versions import identity_of
+from rucket.service.geo.refetch.stored_versions import identity_of, sealed_identity_of
 from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.changes import VersionChange, find_changed_versions
@@ -32,7 +32,8 @@ async def serve_data(context: ServiceContext, request: DataRead) -> DataReply:
         size_bytes = metadata.size_bytes
         if is_opaque := hides_content(metadata.encryption):
             size_bytes = len(content.inline or b"") + sum(e.size_bytes for e in content.extents)
-        if identity_of(metadata) != request.identity or span.end > size_bytes:
+        identities = identity_of(metadata), sealed_identity_of(metadata)
+        if request.identity not in identities or span.end > size_bytes:
             return DataReply(failure="the version has other data there")
         data = bytearray()
         try:

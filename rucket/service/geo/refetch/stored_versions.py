@@ -78,6 +78,14 @@ def identity_of(metadata: ObjectMetadata) -> bytes:
     return hashlib.blake2b(msgspec.msgpack.encode(fields), digest_size=16).digest()
 
 
+def sealed_identity_of(metadata: ObjectMetadata) -> bytes:
+    """Like `identity_of`, but equal only if both regions use the same data key and nonces."""
+    record = metadata.encryption
+    object_id = b"" if record is None else decode_encryption_record(record).object_id
+    fields = identity_of(metadata), object_id, streams_of(metadata)
+    return hashlib.blake2b(msgspec.msgpack.encode(fields), digest_size=16).digest()
+
+
 def raise_if_inconclusive(error: Exception) -> None:
     """Raises an error that says nothing about the data, such as a lack of file descriptors."""
     if isinstance(error, DeviceError) and error.is_exhaustion:

@@ -11,9 +11,16 @@ import pytest
 
 from rucket.jobs.regions.refetch import scans
 from rucket.model.comparison_messages import CompareRequest, StatusQuery
-from rucket.model.encryption import SSE_C
+from rucket.model.encryption import SSE_C, streams_of
 from rucket.model.errors import InvalidRequest, RegionRejectedError
-from rucket.model.records import Checksum, ObjectMetadata, PartSummary, Retention
+from rucket.model.records import (
+    REPLICA,
+    Checksum,
+    ObjectMetadata,
+    PartSummary,
+    ReplicationStatus,
+    Retention,
+)
 from rucket.model.refetch_messages import DataRead
 from rucket.model.region_messages import MalformedMessageError, decode_message, encode_message
 from rucket.ports.index import Table
@@ -381,6 +388,48 @@ async def test_wrong_data_is_never_encrypted_with_the_original_nonces(monkeypatc
         await deployment.run(40)
         assert await us.download("key") == DATA
         assert written == [original]
+
+
+async def test_wrong_local_plaintext_is_not_replaced_under_the_same_nonces(monkeypatch):
+    async with regions_with_bucket(encrypted=("us",)) as (_, eu, us):
+        await _share(eu)
+        version = StoredVersion(us.context, *us.row("key"))
+        wrong = bytes(version.to_stored(next(version.pieces()), DATA[::-1]))
+        us.blobs.blobs[us.blob_ids("key")[0]] = wrong
+        written = _record_writes(monkeypatch)
+
+        view = await eu.verify_data()
+
+        assert (view.result, written) == ("different", [])
+        assert "Upload the object again" in view.regions[0].reason
+
+
+async def test_a_foreign_multipart_etag_must_match_unless_the_peer_has_the_same_key(monkeypatch):
+    written = _record_writes(monkeypatch)
+    async with regions_with_bucket(encrypted=("us",)) as (deployment, eu, us):
+        await _share(eu, "key", DATA, b"last", replication_status=ReplicationStatus(REPLICA))
+        us.lose("key")
+        eu.falsify("key")
+        await us.report("key")
+        await deployment.run()
+        assert (us.lost["us"], written) == (1, [])
+
+        eu.falsify("key")
+        await deployment.run(40)
+        assert await us.download("key") == DATA + b"last"
+
+
+async def test_data_without_a_digest_returns_from_a_peer_with_the_same_key():
+    async with regions_with_bucket(encrypted=("eu", "us")) as (_, eu, us):
+        await eu.upload("parts", DATA, b"last")
+        metadata, content = eu.row("parts")
+        fields = {"encryption": metadata.encryption, "streams": streams_of(metadata)}
+        await eu.put("key", content, size_bytes=metadata.size_bytes, etag="0-2", **fields)
+        assert (await eu.verify()).result == "equal"
+        us.lose("key")
+
+        assert (await eu.verify()).result == "equal"
+        assert await us.download("key") == DATA + b"last"
 
 
 async def test_small_encrypted_data_is_transferred_only_once():

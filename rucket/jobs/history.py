@@ -84,7 +84,6 @@ def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _
         initial_delay_s=interval_s,
         retry_s=interval_s,
         corruption_retry_s=interval_s,
-        leader_poll_s=interval_s,
         holds=current_holds,
     )
 

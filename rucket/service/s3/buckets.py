@@ -46,6 +46,7 @@ from rucket.state.commands import (
     PutBucketConfiguration,
     PutBucketVersioning,
 )
+from rucket.state.grants.lost_grants import has_lost_grant
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
 
@@ -262,6 +263,14 @@ async def put_configuration(
     )
     if not context.index.read(lambda snapshot: is_repeated_grant(snapshot, command)):
         committed(await context.commits.commit(command))
+
+
+async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name: str) -> None:
+    """Deletes a document. Deleting a missing document only confirms a lost grant, if any."""
+    if name in bucket.configurations or context.index.read(
+        lambda snapshot: has_lost_grant(snapshot, bucket, name)
+    ):
+        await put_configuration(context, bucket, name, None)
 
 
 async def put_versioning(context: ServiceContext, bucket: BucketInfo, versioning: str) -> None:

@@ -1,7 +1,8 @@
 """Recognizes requests that repeat a grant on a bucket or an object.
 
 Such a request is not committed, because its new timestamp would undo a revocation that has not yet
-arrived from another region. `EntityKind.repeat_rule` is the equivalent for identities.
+arrived from another region. `EntityKind.repeat_rule` is the equivalent for identities. A
+repetition is committed if it confirms a grant whose earlier changes were lost.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from rucket.model.replication import REPLICATION
 from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.state.entities import is_denial
+from rucket.state.grants.lost_grants import has_lost_grant
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
@@ -36,7 +38,7 @@ def is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bo
     bucket = find_bucket(snapshot, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return False
-    if bucket.configurations.get(name) != document:
+    if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
         return False
     if name == POLICY:
         return not is_denial(document)

@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.ports.index import Table
 from rucket.state import service_keys
 from rucket.state.entities import ENTITY, find_entity
 from rucket.state.grants.effects import may_grant, revokes
-from rucket.state.grants.held_grants import AwaitedChange
+from rucket.state.grants.held_grants import AwaitedChange, held_grants
 from rucket.state.iam import kinds, user_facts
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.users.user_merging import access_key_changed_hlc
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from rucket.model.entities import Entity
-    from rucket.model.records import BucketState
+    from rucket.model.records import BucketInfo, BucketState
     from rucket.ports.index import Snapshot
     from rucket.state.grants.held_grants import HeldGrant
 
@@ -38,6 +39,16 @@ def document_timestamps(state: BucketState | None, names: Iterable[str]) -> set[
     # The bucket's own timestamp may come from a merge, and then no region would claim the grant.
     removed_hlc = removed_hlc_of(state, state.bucket)
     return {max(state.changed.get(each, 0), removed_hlc) for each in names}
+
+
+def has_lost_grant(snapshot: Snapshot, bucket: BucketInfo, name: str) -> bool:
+    """Returns whether a bucket's document stays out of effect until a client sets it again."""
+    return EARLIER_ACCESS in bucket.configurations and any(
+        grant.bucket == bucket.name
+        and name in grant.documents
+        and any(each.is_lost for each in grant.awaited)
+        for grant in held_grants(snapshot).values()
+    )
 
 
 def without_replaced_changes(

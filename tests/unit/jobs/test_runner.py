@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import pytest
 
 from rucket.jobs.compaction import IDLE_INTERVAL_S, PacedCompaction
+from rucket.jobs.history import history_job
 from rucket.jobs.runner import (
     CORRUPTION_RETRY_S,
     Job,
@@ -413,3 +414,17 @@ def test_a_node_that_loses_the_leadership_drops_its_holds(world):
 
     step = world.step(StorageFullError("full"))
     world.run(Job(name="any", step=step, retry_s=1, leader_only=True), scenario())
+
+
+def test_a_new_leader_lists_the_lost_grants_within_seconds(world):
+    lost = Hold(HoldReason.CHANGES_LOST, "lost")
+    job = replace(history_job(None, 0), step=world.step(3600), holds=lambda: [lost])
+
+    async def scenario():
+        world.cluster.leader = "two"
+        await world.tasks.sleep(5)
+        world.cluster.leader = "one"
+        await world.tasks.sleep(5)
+        assert len(_holds(world)) == 1
+
+    world.run(job, scenario())

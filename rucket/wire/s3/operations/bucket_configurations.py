@@ -142,8 +142,7 @@ def delete_configuration(operation_name: str, name: str) -> Operation:
 
     async def operation(request: S3Request, context: ServiceContext) -> S3Response:
         bucket = bucket_of(context, request, operation_name)
-        if name in bucket.configurations:
-            await buckets.put_configuration(context, bucket, name, None)
+        await buckets.delete_configuration(context, bucket, name)
         return S3Response(_NO_CONTENT)
 
     return operation

@@ -70,8 +70,7 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
 async def delete_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes the policy. Deleting a missing policy succeeds."""
     bucket = bucket_of(context, request, "DeleteBucketPolicy")
-    if POLICY in bucket.configurations:
-        await buckets.put_configuration(context, bucket, POLICY, None)
+    await buckets.delete_configuration(context, bucket, POLICY)
     if mc_anonymous.misses_public_acl(request, bucket):
         await mc_anonymous.ignore_public_acls(request, context)
     return S3Response(_NO_CONTENT)

@@ -77,11 +77,21 @@ class HeldChanges(Record, frozen=True):
         read_hlc: The sender's applied timestamp when it read the batch.
         waiting: The grants that wait for the region which made them.
         lost: The grants whose earlier changes were lost.
+        indirect: The grants that wait because a third region holds them.
+        from_hlc, next_hlc: In a batch from the lane, the lists are complete from `from_hlc` until
+            before `next_hlc`, which is 0 on the last page.
     """
 
     read_hlc: Hlc
     waiting: tuple[Hlc, ...] = ()
     lost: tuple[Hlc, ...] = ()
+    indirect: tuple[Hlc, ...] = ()
+    from_hlc: Hlc = 0
+    next_hlc: Hlc = 0
+
+    def covers(self, hlc: int) -> bool:
+        """Returns whether a batch from the lane would list a held grant with this timestamp."""
+        return self.from_hlc <= hlc and not 0 < self.next_hlc <= hlc
 
 
 class EarlierAccess(Record, frozen=True):

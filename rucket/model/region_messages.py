@@ -139,8 +139,10 @@ class SentVersion(Record, frozen=True, tag=1):
             because the object was renamed.
         is_kept: whether an operator has decided to keep this undecided version.
         origin: the name under which the sender's data was replicated before the sender was
-            restored or renamed, if it was.
+            restored or renamed, if it was. A sender that started empty lists its first peers,
+            separated by commas.
         awaited: the moves whose sources this version replaces (`rucket.service.geo.move_guard`).
+        is_acl_only: whether `metadata` is a placeholder from `rucket.service.geo.ended_acls`.
     """
 
     bucket: int
@@ -154,6 +156,7 @@ class SentVersion(Record, frozen=True, tag=1):
     is_kept: bool = False
     origin: str = ""
     awaited: tuple[Move, ...] = ()
+    is_acl_only: bool = False
 
 
 class SentRemoval(Record, frozen=True, tag=2):

@@ -79,6 +79,7 @@ class VersionChange(msgspec.Struct, frozen=True):
             (`rucket.state.moves`).
         is_rename: Whether the same command removed the version under its former name.
         move: Set if the version is the delete marker that completes a move.
+        acl: The new ACL, if the log shows that the change has set one.
     """
 
     bucket_id: int
@@ -89,6 +90,7 @@ class VersionChange(msgspec.Struct, frozen=True):
     former_names: tuple[tuple[str, VersionName], ...] = ()
     is_rename: bool = False
     move: Move | None = None
+    acl: bytes | None = None
 
 
 class RemovalChange(msgspec.Struct, frozen=True):
@@ -168,7 +170,8 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
         case ChangeObject():
             location = command.bucket_id, command.bucket_name, command.key
             has_version_id = command.version not in (None, NULL_VERSION)
-            return (VersionChange(*location, command.version if has_version_id else None, hlc),)
+            version = command.version if has_version_id else None
+            return (VersionChange(*location, version, hlc, acl=command.changes.acl),)
         case CreateBucket() | DeleteBucket():
             return (BucketChange(command.name, hlc),)
         case PutBucketConfiguration() | PutBucketVersioning() | ChangeImport():

@@ -36,6 +36,7 @@ from rucket.service.geo.comparison import notes
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.notes import record_peer_status
+from rucket.service.geo.rejoining import record_empty_start
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.service.geo.unrecorded_changes import record_deleted_keys
 from rucket.service.suspect_blobs import supports_refetch
@@ -117,6 +118,7 @@ class RegionComparison:
         """
         self._report_metrics()
         await notes.record_baseline(self._context)
+        await record_empty_start(self._context)  # A new cluster may join before version 7.
         if not self._read().is_available:
             return StepResult(_POLL_INTERVAL_S)
         await self._record_triggers()

@@ -30,6 +30,7 @@ from rucket.policy.access_control_list import (
     stored_acl,
 )
 from rucket.policy.actions import FULL_CONTROL
+from rucket.service.geo.ended_acls import with_acl_of
 from rucket.service.geo.grant_order import record_progress
 from rucket.state.causality import change_timestamps
 from rucket.state.grants.effects import (
@@ -116,7 +117,13 @@ def _stored_part(
     found = bucket and find_version(snapshot, bucket.bucket_id, sent.key, name_of(remote))
     if not found or remote.history is None:
         return None
-    stamps = remote.history.changed
+    if sent.is_acl_only:
+        if (changed_acl := with_acl_of(remote, found[0])) is None:
+            return None
+        # The version has ended in the sending region, so only the narrowing part ever applies.
+        remote, cleared = changed_acl, ()
+        sent = msgspec.structs.replace(sent, is_acl_only=False)
+    stamps = change_timestamps(remote)
     waiting = [
         name for name in (RETENTION, LEGAL_HOLD) if name in stamps and stamps[name] not in cleared
     ]

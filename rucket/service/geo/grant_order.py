@@ -163,19 +163,21 @@ async def record_relayed_holds(context: ServiceContext, batch: Batch) -> None:
     stored = {hlc: each for (hlc, region), each in relays.items() if region == batch.region}
     held = batch.held or HeldChanges(0)
     # A backup has no name, and will never report that it has released a grant.
-    listed = dict.fromkeys(held.waiting, not batch.region) | dict.fromkeys(held.lost, True)
+    listed = dict.fromkeys(held.indirect, RelayedHold(held.read_hlc, is_indirect=True))
+    listed |= dict.fromkeys(held.waiting, RelayedHold(held.read_hlc, is_lost=not batch.region))
+    listed |= dict.fromkeys(held.lost, RelayedHold(held.read_hlc, is_lost=True))
     notes = [
-        StreamNote(
-            relay_key(hlc, batch.region), RELAYED_HOLD.encode(RelayedHold(held.read_hlc, is_lost))
-        )
-        for hlc, is_lost in listed.items()
-        if hlc not in stored or is_lost > stored[hlc].is_lost
+        StreamNote(relay_key(hlc, batch.region), RELAYED_HOLD.encode(each))
+        for hlc, each in listed.items()
+        if hlc not in stored
+        or each.is_lost > stored[hlc].is_lost
+        or each.is_indirect < stored[hlc].is_indirect
     ]
     # Only the lane's batches arrive in order, so no other batch ends a hold.
     notes += [
         StreamNote(relay_key(hlc, batch.region), None)
         for hlc, each in stored.items()
-        if hlc not in listed and each.read_hlc < lane_hlc
+        if hlc not in listed and held.covers(hlc) and each.read_hlc < lane_hlc
     ]
     await _commit(context, *notes, stream=RELAY_STREAM)
 

@@ -13,6 +13,7 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.rejoining import record_empty_start
 from rucket.service.geo.unrecorded_changes import record_bucket_settings, record_deleted_keys
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
@@ -53,6 +54,7 @@ async def join_if_new(context: ServiceContext) -> bool:
         if buckets or users:
             return False
     await _join(context)
+    await record_empty_start(context)
     return True
 
 

@@ -19,7 +19,6 @@ from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import Batch, SentRemoval, SentVersion
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
-from rucket.state.grants.held_grants import held_changes
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state
@@ -61,7 +60,7 @@ def read_histories(snapshot: Snapshot, region: str, request: KeyRequest) -> KeyR
             break
         position, count = HistoryPosition(), count + 1
     buckets = () if state is None else (state,)
-    batch = Batch(region, buckets, tuple(page.changes), held=held_changes(snapshot))
+    batch = Batch(region, buckets, tuple(page.changes))
     return KeyReply((), batch, count, "", position)
 
 

@@ -36,9 +36,10 @@ from rucket.model.region_messages import (
     SentVersion,
 )
 from rucket.service.geo.comparison.notes import purged_hlc
+from rucket.service.geo.ended_acls import ended_acls
 from rucket.service.geo.move_guard import awaited_moves
 from rucket.service.geo.pending import PendingVersion
-from rucket.service.geo.rejoining import former_name
+from rucket.service.geo.rejoining import first_peers, former_name
 from rucket.service.identity.key_wrapping import export_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
@@ -53,7 +54,7 @@ from rucket.state.changes import (
     find_removal,
 )
 from rucket.state.entities import find_entity
-from rucket.state.grants.held_grants import held_changes
+from rucket.state.grants.held_lists import held_changes
 from rucket.state.iam.kinds import entities_to_replicate
 from rucket.state.iam.user_facts import DELETION, stored_facts
 from rucket.state.object_versions import name_of
@@ -203,27 +204,44 @@ class OutgoingChanges:
         self._sealing_key = sealing_key
 
     def build_batch(
-        self, changes: Sequence[Change], *, with_data: bool, data_size_bytes_max: int | None = None
+        self,
+        changes: Sequence[Change],
+        *,
+        with_data: bool,
+        data_size_bytes_max: int | None = None,
+        lane_page_hlc: int | None = None,
     ) -> OutgoingBatch:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped.
 
         Args:
             data_size_bytes_max: The largest body to include. The default is `SMALL_SIZE_BYTES_MAX`.
                 Such bodies count toward the size of the batch even if they are left out.
+            lane_page_hlc: Set by the restriction lane if the other region can hold grants. It is
+                the start of the batch's page of held grants.
         """
         if data_size_bytes_max is None:
             data_size_bytes_max = SMALL_SIZE_BYTES_MAX
         limit_bytes = data_size_bytes_max if with_data else -1
         count = 0
         with self._lock, self._index.snapshot() as snapshot:
-            origin, held = former_name(snapshot, self._region), held_changes(snapshot)
+            origin = former_name(snapshot, self._region)
+            origin = first_peers(snapshot) if origin is None else origin
             builder = _BatchBuilder(self._region, origin, self._sealing_key, data_size_bytes_max)
             for source, change in enumerate(changes):
                 builder.add_change(snapshot, change, source)
+                if lane_page_hlc is not None and isinstance(change, VersionChange):
+                    builder.add_ended_acls(snapshot, change, source)
                 count += 1
                 if builder.size_bytes > BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
                     break
-        buckets = tuple(builder.buckets.values())
+            buckets = tuple(builder.buckets.values())
+            held = held_changes(
+                snapshot,
+                buckets,
+                builder.sent,
+                page_from_hlc=lane_page_hlc,
+                is_backup=not self._region,
+            )
         included: dict[int, SentChange] = {}
         unreadable = []
         for index, (sent, content) in enumerate(zip(builder.sent, builder.contents, strict=True)):
@@ -414,6 +432,18 @@ class _BatchBuilder:
                         self.size_bytes += len(each.value or b"")
             case AccessKeyChange():
                 self._add(self._access_key(snapshot, change.access_key_id), source)
+
+    def add_ended_acls(self, snapshot: Snapshot, change: VersionChange, source: int) -> None:
+        """Adds the ACL of a change for which `add_change` has found no version."""
+        if change.acl is None or self.sources[-1:] == [source]:
+            return
+        state = self._state(snapshot, change.bucket_name)
+        if state is None or state.bucket is None or state.bucket.bucket_id != change.bucket_id:
+            return
+        for each in ended_acls(snapshot, change):
+            self._add(
+                SentVersion(self._bucket_index(state), change.key, each, is_acl_only=True), source
+            )
 
     def _state(self, snapshot: Snapshot, name: str) -> BucketState | None:
         return self.buckets.get(name) or bucket_state(snapshot, name)

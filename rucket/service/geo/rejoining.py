@@ -9,6 +9,7 @@ cannot be merged at all is refused.
     STREAMS   ordered("rejoin"), "deadline"     a restore found signs of replication in its backup
                                  "region"       the name of the backed-up region, if it is known
                                  "standalone"   a restore found that its backup had no peers
+                                 "empty"        the first peers of a region that joined without data
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from rucket.state.restore_notes import (
     is_restored_region,
     restore_note,
 )
-from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM
+from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM, next_bucket_id
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
 JOINED_AS: Final = "restoring"
 """The region name of a store while a backup is being restored into it."""
 
+_EMPTY_KEY: Final = b"empty"
 _STANDALONE_KEY: Final = b"standalone"
 _REJOIN_MS: Final = 24 * 60 * 60 * 1000
 """How long a restored store is expected to rejoin, if it may never have had peers."""
@@ -77,6 +79,30 @@ def former_name(snapshot: Snapshot, region: str) -> str | None:
         (restore_note(snapshot, REGION_KEY) or b"").decode()
         if is_restored_region(snapshot)
         else None
+    )
+
+
+def first_peers(snapshot: Snapshot) -> str | None:
+    """Returns the comma-separated regions that backfilled this region, if it started empty."""
+    note = restore_note(snapshot, _EMPTY_KEY)
+    return note.decode() if note else None
+
+
+async def record_empty_start(context: ServiceContext) -> None:
+    """Records that this region has joined without ever having had a bucket, if that is so.
+
+    Its backfill cannot tell live versions from old state. The other regions must therefore check
+    the versions that it passes on, although it was not a member when they purged tombstones.
+    """
+    peers = ",".join(context.settings.other_regions)
+    with context.index.snapshot() as snapshot:
+        is_empty = next_bucket_id(snapshot) == 1 and bool(stored_region_name(snapshot))
+        is_due = is_empty and cluster_version(snapshot) >= ADMISSION_VERSION
+        if not is_due or first_peers(snapshot) or not peers:
+            return
+    notes = (StreamNote(_EMPTY_KEY, peers.encode()),)
+    committed(
+        await context.commits.commit(NoteStream(new_commit_id(context), REJOIN_STREAM, None, notes))
     )
 
 

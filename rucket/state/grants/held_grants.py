@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.grant_order import DeliveryProgress, HeldChanges
+from rucket.model.grant_order import DeliveryProgress
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.authorization_epoch import HELD_GRANT_PREFIX
-from rucket.state.rows import Codec, applied_position, prefix_end
+from rucket.state.rows import Codec, prefix_end
 from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
@@ -51,6 +51,7 @@ class RelayedHold(Record, frozen=True):
 
     read_hlc: Hlc
     is_lost: bool = False
+    is_indirect: bool = False
 
 
 class EarlierRow(Record, frozen=True):
@@ -95,19 +96,6 @@ def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
     """Returns the last report of each region. Regions of earlier releases send no reports."""
     notes = stream_notes(snapshot, PROGRESS_STREAM, b"", sys.maxsize)
     return {region.decode(): PROGRESS.decode(value) for region, value in notes}
-
-
-def held_changes(snapshot: Snapshot) -> HeldChanges | None:
-    """Returns the changes that a region which receives this region's rows must hold too.
-
-    Changes of unknown origin are left out, because two regions would wait for each other.
-    """
-    awaited = [each for grant in held_grants(snapshot).values() for each in grant.awaited]
-    lost = {each.hlc for each in awaited if each.is_lost}
-    waiting = {each.hlc for each in awaited if each.region} - lost
-    if not waiting and not lost:
-        return None
-    return HeldChanges(applied_position(snapshot)[1], tuple(sorted(waiting)), tuple(sorted(lost)))
 
 
 def relay_key(hlc: int, region: str) -> bytes:

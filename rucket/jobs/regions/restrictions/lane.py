@@ -89,7 +89,7 @@ class RestrictionLane:
         self._lost: StreamPosition | None = None
         self._started_hlc = ports.gateway.clock.wall_ms() << LOGICAL_BITS
         self._rescanned: tuple[int, int] | None = None
-        self._sent_number = self._needed_hlc = 0
+        self._sent_number = self._needed_hlc = self._page_hlc = 0
         self._holds: list[Hold] = []
         self._listed_at_s = -math.inf
         self._handshake_at_s = self._sent_at_s = self._saved_at_s = self._retry_at_s = -math.inf
@@ -203,8 +203,9 @@ class RestrictionLane:
         changes = [each for each in queued if self._is_supported(each)]
         # The receiver knows whether a deleted and recreated bucket has been deleted there yet.
         current = [BucketChange(c.name) if isinstance(c, BucketChange) else c for c in changes]
+        page_hlc = self._page_hlc if holds_grants else None
         sent = await ports.tasks.run_blocking(
-            partial(ports.outgoing.build_batch, current, with_data=False)
+            partial(ports.outgoing.build_batch, current, with_data=False, lane_page_hlc=page_hlc)
         )
         claimed = outbox.position if any(queued.values()) else None
         progress = msgspec.structs.replace(report.progress, claimed=claimed)
@@ -222,6 +223,7 @@ class RestrictionLane:
             if Result.AHEAD in response.results:
                 self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
                 return False
+        self._page_hlc = 0 if batch.held is None else batch.held.next_hlc
         self._reported, self._sent_at_s = report, self._now_s()
         needed = (each.needs_hlc for each in queued.values() if each is not None)
         self._needed_hlc = max([self._needed_hlc, *needed])
@@ -233,7 +235,7 @@ class RestrictionLane:
         if self._reported is None:
             return 0.0
         if report.progress == self._reported.progress:
-            return _REFRESH_S
+            return _REPORT_S if self._page_hlc else _REFRESH_S
         has_held = self._reported.progress.complete_hlc() < self._needed_hlc
         return _URGENT_REPORT_S if has_held else _REPORT_S
 

@@ -38,7 +38,7 @@ class HorizonCheck:
         if max(written_hlc(metadata), marked_hlc) > self._horizon.hlc:
             return False
         # The home region proves nothing, because a server without peers has a region name too.
-        return self._sender in self._horizon.regions or sent.origin in self._horizon.regions
+        return not {self._sender, *sent.origin.split(",")}.isdisjoint(self._horizon.regions)
 
     def may_have_deleted(self, state: BucketState, sent: SentVersion) -> bool:
         """Returns whether a version is old, and no row here proves that it is live or deleted."""

@@ -6,11 +6,13 @@ import msgspec
 import pytest
 
 from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
+from rucket.model.comparison_messages import Horizon
 from rucket.model.configurations import POLICY
 from rucket.model.imported_ids import IMPORTED, imported_id
 from rucket.model.records import AccessKey, User, VersionHistory
 from rucket.model.region_messages import Batch, Result, SentVersion
 from rucket.ports.index import Table
+from rucket.service.geo.comparison.notes import extend_horizon
 from rucket.service.geo.comparison.reports import (
     ResolveRequest,
     request_resolution,
@@ -296,3 +298,33 @@ async def test_a_comparison_repairs_what_an_earlier_release_changed_before_a_rej
         assert (await eu.verify()).result == "equal"
         assert eu.newest("key").tags == {"a": "b"}
         assert not find_access_key(eu.index, "KEY")
+
+
+@VERSIONING
+async def test_a_new_region_does_not_pass_on_old_state_from_its_backfill(versioning):
+    async with empty_regions() as (deployment, eu, us):
+        await us.start_empty(await delete_long_ago(deployment, versioning))
+        ap = await add_region(deployment, "ap")
+        await ap.jobs["eu"].step()
+        await full_sync(us, ap)
+        assert ap.newest("key")
+
+        await exchange(eu, us, ap)
+        assert (await eu.verify()).result == "undecided"
+        assert not eu.newest("key")
+
+        assert await resolve(deployment, eu, "delete") == "equal"
+        assert not ap.newest("key")
+
+
+async def test_a_region_with_purges_from_another_deployment_accepts_old_versions():
+    async with empty_regions() as (deployment, eu, _):
+        await deployment.run(2)
+        await eu.commit(commands.CreateBucket, "bucket", OWNER_ID)
+        await eu.put("key")
+        ap = await add_region(deployment, "ap")
+        await extend_horizon(ap.context, Horizon(eu.newest("key").hlc + 1, ("ap",)))
+
+        await full_sync(eu, ap)
+
+        assert ap.newest("key")

@@ -10,7 +10,7 @@ from rucket.model import configurations as documents
 from rucket.model.configurations import BucketPlacement, PublicAccessBlock, encode_configuration
 from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress
 from rucket.model.imported_ids import IMPORTED
-from rucket.model.records import Retention
+from rucket.model.records import Content, Retention
 from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import Requester
 from rucket.service.geo.full_sync import FullSync
@@ -20,6 +20,7 @@ from rucket.service.geo.pending import pending_note
 from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.geo.send_order import Entry, SendOrder, plan
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.state import commands
 from rucket.state.changes import BucketChange, VersionChange, changes_of
 from rucket.state.commands import DeleteBucket, EndStream, StreamNote
 from rucket.state.grants.held_grants import held_grants
@@ -28,6 +29,7 @@ from rucket.state.object_versions import name_of
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state
 from tests.unit.jobs.regions.restrictions.lanes import OWNER, connected, deliver_all, public
+from tests.unit.service.site_buckets import METADATA
 
 POLICY = documents.POLICY
 BLOCK = encode_configuration(PublicAccessBlock(*[True] * 4))
@@ -255,6 +257,35 @@ async def test_only_the_narrowing_part_of_an_object_acl_overtakes_objects(sites)
         assert (us.allows("secret"), us.allows("secret", STRANGER)) == (False, True)
     await link.deliver()
     assert attributes(us) == attributes(eu)
+
+
+@pytest.mark.parametrize("versioning", ["", "Enabled"])
+@pytest.mark.parametrize("ending", ["deleted", "overwritten"])
+async def test_a_narrowed_acl_overtakes_objects_after_its_version_has_ended(
+    sites, versioning, ending
+):
+    eu, us, link = await pair(sites)
+    if versioning:
+        await eu.commit(commands.PutBucketVersioning, "bucket", versioning)
+    named = {"bucket_name": "bucket", "versioning": versioning}
+    for key in ("narrowed", "tagged"):
+        await eu.commit(commands.PutObject, key, METADATA, Content(b"x"), **named)
+        await eu.change(key, acl=acl("public-read"))
+    await link.run_lane()
+    await link.deliver()
+    await eu.commit(commands.PutObject, "backlog", METADATA, Content(b"x"), **named)
+    await eu.change("narrowed", acl=acl("authenticated-read"))
+    await eu.change("tagged", tags={"a": "b"})
+    for key in ("narrowed", "tagged"):
+        version = name_of(eu.version(key)) if versioning else None
+        if versioning or ending == "deleted":
+            await eu.commit(commands.DeleteObject, key, version=version, **named)
+        if ending == "overwritten":
+            await eu.commit(commands.PutObject, key, METADATA, Content(b"y"), **named)
+    await link.run_lane()
+
+    assert (us.allows("narrowed"), us.allows("narrowed", STRANGER)) == (False, True)
+    assert us.allows("tagged")
 
 
 @each_release

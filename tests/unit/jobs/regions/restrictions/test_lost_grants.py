@@ -8,14 +8,21 @@ import pytest
 from msgspec import structs
 
 from rucket.jobs.history import history_job
-from rucket.model.configurations import POLICY
+from rucket.model.configurations import (
+    POLICY,
+    PUBLIC_ACCESS_BLOCK,
+    PublicAccessBlock,
+    encode_configuration,
+)
 from rucket.model.delegation import Delegation
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
 from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.grant_order import forget_removed_regions
+from rucket.service.s3 import buckets
 from rucket.service.sessions.delegations import delegated_access
-from rucket.state.grants.held_grants import held_grants
+from rucket.state.changes import BucketChange
+from rucket.state.grants.held_grants import held_grants, relayed_holds
 from rucket.state.outcomes import RecentOutcomes
 from tests.unit.jobs.regions.restrictions.accounts import ADA, Account, listing
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public
@@ -88,6 +95,35 @@ async def test_a_grant_stays_held_everywhere_after_its_region_returns_with_old_s
     await deliver_all(*regions)
     assert [each.allows("other") for each in regions] == [True] * 3
     assert not any(held_grants(each.site.index) for each in regions)
+
+
+async def test_a_client_ends_the_hold_by_repeating_the_same_policy(sites):
+    eu, us = await connected(sites, "eu", "us")
+    await publish_without_secret(eu)
+    await buckets.put_configuration(us.site.gateway, us.bucket(), POLICY, public(""))
+    assert not us.allows("other")  # The grant is only waiting, so a repetition changes nothing.
+    await remove(us, "eu")
+
+    await buckets.put_configuration(us.site.gateway, us.bucket(), POLICY, public(""))
+
+    assert us.allows("other")
+    assert not holds(us)
+
+
+async def test_a_client_ends_the_hold_by_repeating_a_deletion(sites):
+    eu, us = await connected(sites, "eu", "us")
+    block = encode_configuration(PublicAccessBlock(restrict_public_buckets=True))
+    await eu.configure(PUBLIC_ACCESS_BLOCK, block)
+    await deliver_all(eu, us)
+    await eu.delete("secret")
+    await eu.configure(PUBLIC_ACCESS_BLOCK, None)
+    await eu.links["us"].run_lane()
+    await remove(us, "eu")
+    assert holds(us)
+
+    await buckets.delete_configuration(us.site.gateway, us.bucket(), PUBLIC_ACCESS_BLOCK)
+
+    assert not holds(us)
 
 
 async def test_a_grant_from_after_the_return_is_not_lost(sites):
@@ -181,6 +217,64 @@ async def test_a_relayed_grant_is_released_with_the_grant_of_the_relaying_region
     await ap.put("later")
     await deliver_all(*regions)
     assert [each.allows("other") for each in regions] == [True] * 3
+
+
+async def test_a_region_that_holds_a_relayed_grant_passes_the_hold_on(sites):
+    regions = eu, us, ap, far = await connected(sites, "eu", "us", "ap", "far")
+    await publish_without_secret(eu)
+    await us.site.sync_fully(ap.site)
+    await far.links["ap"].run_lane()
+    new = copy.copy(ap)
+    new.site = await sites.add("new")
+    await ap.site.sync_fully(new.site)
+    assert new.version("secret")
+    assert not new.allows("secret")
+
+    await ap.site.sync_fully(far.site)
+    await ap.links["far"].run_lane()
+    await far.links["ap"].run_lane()
+    for name in ("ap", "far"):
+        eu.links[name].truncate_log()  # The origin of the grant stays unknown there.
+    for region in regions[1:]:
+        await region.put("later")
+    for _ in range(2):
+        await deliver_all(*regions)
+    assert [each.allows("other") for each in regions] == [True] * 4
+
+
+async def test_a_backup_keeps_a_relayed_grant_held(sites):
+    eu, us, ap = await connected(sites, "eu", "us", "ap")
+    await publish_without_secret(eu)
+    await us.site.sync_fully(ap.site)
+    restored = copy.copy(ap)
+    restored.site = await sites.add()
+    await restored.site.restore(ap.site)
+    assert restored.version("secret")
+    assert not restored.allows("secret")
+
+
+async def test_no_batch_lists_every_held_grant(sites, monkeypatch):
+    monkeypatch.setattr("rucket.state.grants.held_lists.PAGE_SIZE", 3)
+    regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
+    names = [f"bucket-{number}" for number in range(10)]
+    for name in names:
+        await eu.create(name)
+    await deliver_all(*regions)
+    for name in names:
+        await eu.put("secret", name)
+        await eu.configure(POLICY, public("", bucket=name), name)
+    await eu.links["us"].run_lane()
+    assert us.site.batch_of([BucketChange("bucket")]).held is None
+    assert len(us.site.batch_of([BucketChange(names[0])]).held.waiting) == 1
+
+    await us.site.sync_fully(ap.site)
+    await us.links["ap"].run_lane()
+    assert max(len(each.held.waiting) for each in us.links["ap"].batches if each.held) == 3
+    assert len(relayed_holds(ap.site.index)) == len(names)
+
+    await eu.links["us"].deliver()
+    await us.links["ap"].run_lane()
+    assert not relayed_holds(ap.site.index)
 
 
 async def test_a_grant_stays_held_if_the_relaying_region_is_removed(sites):

@@ -63,6 +63,7 @@ from rucket.model.replica_messages import (
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.cluster import NodeReport
 from rucket.ports.replicas import BlobHead, DiskUsage
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.blocking_work import BlockingWork, clean_up
 
 if TYPE_CHECKING:
@@ -306,11 +307,15 @@ class ReplicaApp:
 
     async def _delete(self, blob_ids: Sequence[BlobId]) -> None:
         permit = await self._permit_deletion(blob_ids)
-        for device, part in permit.by_device(self._store.device_of).items():
+        parts = permit.by_device(self._store.device_of)
+
+        async def remove_from(device: int) -> None:
             pending_delete = self._tasks.run_cacheable_on_device(
-                device, removal.remove, self._store, part
+                device, removal.remove, self._store, parts[device]
             )
             await self._tasks.await_device(device, pending_delete)
+
+        await for_each_concurrently(self._tasks, parts, remove_from, len(parts))
 
     async def _read(self, blob_id: BlobId, scope: Scope) -> tuple[int, HeaderPairs, bytes]:
         range_match = _RANGE.fullmatch(_header(scope, b"range"))

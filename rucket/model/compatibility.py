@@ -6,6 +6,7 @@ of an existing bucket.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.configurations import Configuration, encode_configuration, find_configuration
@@ -31,6 +32,12 @@ class BucketCompatibility(Configuration, frozen=True):
 
 
 LIKE_S3: Final = BucketCompatibility()
+_SLASHES: Final = re.compile("/+")
+
+
+def strip_slashes(key: str) -> str:
+    """Returns the name that MinIO stores for a key that starts with a slash."""
+    return _SLASHES.sub("/", key)[1:]
 
 
 def compatibility_of(bucket: BucketInfo) -> BucketCompatibility:

@@ -48,7 +48,8 @@ def parse_version_id(text: str) -> VersionName:
     """
     if text == NULL_VERSION_ID:
         return NULL_VERSION
-    if len(text) == _LENGTH:
+    # Policies compare IDs as text, so the standard alphabet must not provide a second spelling.
+    if len(text) == _LENGTH and "+" not in text and "/" not in text:
         try:
             packed = base64.b64decode(text, altchars=b"-_", validate=True)
             return VersionName(_HLC.unpack_from(packed)[0], packed[_HLC.size :])

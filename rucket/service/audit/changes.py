@@ -40,6 +40,10 @@ class AuditedRequest(Protocol):
         """Records the temporary credentials that were issued in response to the request."""
         ...
 
+    def opened(self) -> None:
+        """Records that the response has become a stream, which may outlive the process."""
+        ...
+
     def describe(self) -> dict[str, object]:
         """Returns the audit fields for the requester, the action, its source and its
         authorization.

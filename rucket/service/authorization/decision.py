@@ -35,6 +35,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from rucket.model.compatibility import COMPATIBILITY
 from rucket.model.configurations import (
     ACL,
     OWNERSHIP,
@@ -67,6 +68,7 @@ from rucket.service.authorization.earlier_states import (
     may_have_policy,
     states_of_bucket,
 )
+from rucket.service.authorization.key_spellings import restricted_spellings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -82,6 +84,9 @@ OWNER_PREFERRED = "BucketOwnerPreferred"
 OBJECT_WRITER = "ObjectWriter"
 BUCKET_POLICY = "bucket-policy"
 """The label for the bucket policy in authorization decisions."""
+
+KEYS_PER_RECORD_MAX = 1000
+"""The number of extracted or streamed keys in one audit record."""
 
 _RESOURCE_ACCOUNT = frozenset({"aws:resourceaccount", "s3:resourceaccount"})
 _POLICY_ACTIONS = frozenset({"s3:PutBucketPolicy", "s3:GetBucketPolicy", "s3:DeleteBucketPolicy"})
@@ -129,6 +134,7 @@ class Reason(enum.Enum):
     NOT_TRUSTED = "no statement of the role's trust policy allows it"
     OWN_SERVICE_KEYS = "the service keys belong to the requester or to a user in its account"
     NOT_IN_ROOT_ACCOUNT = "admin actions apply only in the root user's account"
+    OUTSIDE_ADMIN_NETWORKS = "admin actions are allowed only from server.admin_networks"
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -175,6 +181,19 @@ class DecisionSummary(NamedTuple):
     statement: str
 
 
+class ChangedKey(NamedTuple):
+    """One change in a batch, for the audit log.
+
+    Attributes:
+        error: The error code, if the change failed.
+    """
+
+    action: str
+    key: str
+    version_id: str = ""
+    error: str = ""
+
+
 class DecisionTrail:
     """Keeps the authorization decision that best explains a request.
 
@@ -182,14 +201,24 @@ class DecisionTrail:
 
     Attributes:
         extracted: The keys that the request was allowed to store from an archive.
+        changed: The keys that a restore or an import has changed, or has failed to change.
+        streamed: The first keys whose events a listener has received.
     """
 
-    __slots__ = ("_is_foreign", "_recorded", "extracted")
+    __slots__ = ("_is_foreign", "_recorded", "changed", "extracted", "streamed", "streamed_count")
 
     def __init__(self) -> None:
         self._recorded: tuple[str, str, Decision] | None = None
         self._is_foreign = False
         self.extracted: Sequence[str] = ()
+        self.changed: list[ChangedKey] = []
+        self.streamed: list[str] = []
+        self.streamed_count = 0
+
+    def record_streamed(self, keys: Sequence[str]) -> None:
+        """Records the keys of events that a listener receives."""
+        self.streamed += keys[: KEYS_PER_RECORD_MAX - len(self.streamed)]
+        self.streamed_count += len(keys)
 
     def record(
         self, action: str, resource: str, decision: Decision, *, is_foreign: bool = False
@@ -344,6 +373,16 @@ def decide(
             for each in states_of_access(access)
             for state in states_of_bucket(bucket)
         )
+    if COMPATIBILITY in bucket.configurations and (others := restricted_spellings(access, bucket)):
+        documents = {
+            name: it for name, it in bucket.configurations.items() if name != COMPATIBILITY
+        }
+        bucket = msgspec.structs.replace(bucket, configurations=documents)
+        for other, needs_allow in others:
+            decision = decide(other, bucket, metadata, is_for_account=is_for_account)
+            if decision.is_explicit_deny or (needs_allow and not decision.is_allowed):
+                own = decide(access, bucket, metadata, is_for_account=is_for_account)
+                return strictest((own, decision))
     context = _ResourceContext(access, bucket, metadata)
     resource = bucket.name if access.key is None else f"{bucket.name}/{access.key}"
     verdict = _decide_by_bucket(access, bucket, metadata, resource, context)
@@ -608,6 +647,7 @@ def authorize(access: Access, bucket: BucketInfo, metadata: ObjectMetadata | Non
         and identity is not None
         and identity.boundary is None
         and access.trail is None
+        and COMPATIBILITY not in bucket.configurations
     ):
         key, name = access.key, bucket.name
         arn = f"{BUCKET_ARN_PREFIX}{name}" if key is None else f"{BUCKET_ARN_PREFIX}{name}/{key}"

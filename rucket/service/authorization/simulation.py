@@ -11,7 +11,11 @@ from rucket.policy.bucket_policy import Effect, PrincipalMatch
 from rucket.policy.identity_policy import decide_by_policies
 from rucket.policy.policy_conditions import ROOT_NAME, ContextWithValues
 from rucket.policy.requester import Session, SessionKind
-from rucket.service.authorization.admin_actions import ADMIN_RESOURCE, decide_admin_action
+from rucket.service.authorization.admin_actions import (
+    admin_resource,
+    decide_admin_action,
+    decide_admin_policies,
+)
 from rucket.service.authorization.decision import (
     BUCKET_POLICY,
     Access,
@@ -92,7 +96,11 @@ def evaluate(
     )
     access = Access(requester, _S3_ACTIONS.get(action.lower(), action), None, context)
     if is_admin_action(action):
-        resource, decision = ADMIN_RESOURCE, decide_admin_action(settings, access)
+        is_in_s3 = resource.startswith(BUCKET_ARN_PREFIX)
+        bucket = resource.removeprefix(BUCKET_ARN_PREFIX).partition("/")[0] if is_in_s3 else ""
+        has_address = "aws:sourceip" in map(str.lower, scenario.values)
+        decide = decide_admin_action if has_address else decide_admin_policies
+        resource, decision = admin_resource(action, bucket), decide(settings, access, bucket)
     else:
         verdict = _verdict(scenario, access, resource)
         decision = apply_requester_policies(

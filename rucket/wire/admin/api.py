@@ -20,8 +20,7 @@ from starlette.applications import Starlette
 from starlette.responses import Response
 from starlette.routing import Route
 
-from rucket.model.client_address import is_within
-from rucket.model.errors import AccessDenied, InvalidArgument, MethodNotAllowed, NoSuchUser, S3Error
+from rucket.model.errors import InvalidArgument, MethodNotAllowed, NoSuchUser, S3Error
 from rucket.ports.jobs import JobName
 from rucket.service.admin import (
     bucket_administration,
@@ -36,6 +35,7 @@ from rucket.service.admin.object_location import locate_object
 from rucket.service.admin.redundancy_survey import find_lost_objects
 from rucket.service.admin.upgrades import finish_upgrade, get_upgrade
 from rucket.service.authorization.admin_actions import PAUSE_AUDIT_LOG, authorize_admin_action
+from rucket.service.authorization.admin_actions import require_network as require_network  # noqa: PLC0414
 from rucket.service.bucket_replication.administration import (
     get_replication_status,
     retry_replication,
@@ -52,15 +52,12 @@ from rucket.wire.admin.monitoring import MonitoringAdmin
 from rucket.wire.admin.paging import page_query
 from rucket.wire.admin.policy_simulation import Simulation, simulate
 from rucket.wire.admin.quotas import QuotaAdmin
-from rucket.wire.admin.required_actions import ACCESS, authorize_route
+from rucket.wire.admin.required_actions import ACCESS, authorize_document, authorize_route
 from rucket.wire.admin.service_keys import ServiceKeyAdmin
 from rucket.wire.s3.protocol.error_document import message_of, status_of
 from rucket.wire.s3.protocol.operation import S3Response
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from ipaddress import IPv4Network, IPv6Network
-
     from starlette.requests import Request
 
     from rucket.ports.asgi import Message, Scope
@@ -194,7 +191,8 @@ class AdminApi:
         authorize_route(self._context.settings, self._application.routes, scope, request)
 
     async def handle(self, scope: Scope, body: bytes) -> S3Response:
-        """Executes an authorized request."""
+        """Executes a request that has passed `authorize`."""
+        authorize_document(self._context.settings, scope, body)
         exchange = _InProcessCall(body)
         await self._application(dict(scope), exchange.receive, exchange.send)
         return exchange.response
@@ -448,28 +446,6 @@ class AdminApi:
             self._context, request.path_params["name"], request.path_params["access_key_id"]
         )
         return Response(status_code=204)
-
-
-def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) -> None:
-    """Rejects a client outside `networks`. An empty list allows all clients.
-
-    This check precedes authentication, so that clients on other networks cannot try to guess keys.
-
-    Args:
-        remote: the client's host and port.
-
-    Raises:
-        AccessDenied: the client is outside the networks or has no IP address.
-    """
-    if not networks:
-        return
-    host = remote.rpartition(":")[0]
-    if is_within(host, networks):
-        return
-    raise AccessDenied(
-        f"The admin API does not accept requests from {host}. Connect from a network in "
-        "server.admin_networks, or add this address to that setting."
-    )
 
 
 def error_response(error: S3Error) -> S3Response:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 from msgspec.structs import replace
+from starlette.datastructures import QueryParams
 from starlette.routing import Match, Route
 
-from rucket.model.errors import AccessDenied
+from rucket.model.errors import AccessDenied, S3Error
 from rucket.service.authorization.admin_actions import authorize_admin_action, is_in_root_account
-from rucket.service.authorization.decision import Decision, Reason
+from rucket.wire.admin.documents import decode_document
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
     from starlette.routing import BaseRoute
 
     from rucket.ports.asgi import Scope
+    from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceSettings
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -120,6 +123,16 @@ ACCESS: Final = "rucket.access"
 authorizes the request, because only the handler knows who owns the key.
 """
 
+_BUCKET_IN_DOCUMENT: Final = "admin:RestoreConflict"
+_NOT_AN_ADMINISTRATOR: Final = (
+    "You do not have permission to use the admin API. Use the root user's credentials, "
+    "or grant this admin action to a user or role in the root user's account."
+)
+
+
+class _BucketDocument(msgspec.Struct):
+    bucket: str
+
 
 def authorize_route(
     settings: ServiceSettings, routes: Sequence[BaseRoute], scope: Scope, request: S3Request
@@ -132,32 +145,54 @@ def authorize_route(
     Raises:
         AccessDenied: The request is not allowed.
     """
-    action = _action_of(routes, scope)
+    action, bucket = _action_of(routes, scope)
     is_signed = not request.requester.is_anonymous
-    if action is not None and is_signed and scope["path"].startswith(SERVICE_KEYS_PATH):
-        scope[ACCESS] = access_of(request, action)
-    elif action is not None and is_signed and scope["path"].startswith(f"{ACCOUNT_PATH}/"):
+    if action is None:
+        if not request.requester.is_root:
+            raise AccessDenied(_NOT_AN_ADMINISTRATOR)
+    elif is_signed and scope["path"].startswith(f"{ACCOUNT_PATH}/"):
         scope[REQUEST] = replace(request, bucket=None, key=None)
-    elif action is not None and is_in_root_account(settings, request.requester):
-        scope[ACCESS] = access_of(request, action)
-        authorize_admin_action(settings, scope[ACCESS])
-    elif not request.requester.is_root:
-        if request.trail is not None and action is not None:
-            refusal = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)
-            request.trail.record(action, "*", refusal)
-        raise AccessDenied(
-            "You do not have permission to use the admin API. Use the root user's credentials, "
-            "or grant this admin action to a user or role in the root user's account."
-        )
+    else:
+        scope[ACCESS] = access = access_of(request, action)
+        is_deferred = scope["path"].startswith(SERVICE_KEYS_PATH) or action == _BUCKET_IN_DOCUMENT
+        if not (is_signed and is_deferred):
+            _authorize(settings, access, bucket)
 
 
-def _action_of(routes: Sequence[BaseRoute], scope: Scope) -> str | None:
-    """Returns the action that the request's route requires, or None.
+def authorize_document(settings: ServiceSettings, scope: Scope, body: bytes) -> None:
+    """Completes `authorize_route` for a route whose bucket is named in the request body.
 
-    Routes are matched just as the router matches them, so the action always belongs to the handler
-    that will run.
+    Raises:
+        AccessDenied: The request is not allowed.
+    """
+    access: Access | None = scope.get(ACCESS)
+    if access is not None and access.action == _BUCKET_IN_DOCUMENT:
+        try:
+            bucket = decode_document(body, _BucketDocument).bucket
+        except S3Error:
+            bucket = ""  # The handler reports the error to a requester who may use any bucket.
+        _authorize(settings, access, bucket)
+
+
+def _authorize(settings: ServiceSettings, access: Access, bucket: str) -> None:
+    try:
+        authorize_admin_action(settings, access, bucket)
+    except AccessDenied:
+        if is_in_root_account(settings, access.requester):
+            raise
+        raise AccessDenied(_NOT_AN_ADMINISTRATOR) from None
+
+
+def _action_of(routes: Sequence[BaseRoute], scope: Scope) -> tuple[str | None, str]:
+    """Returns the action that the request's route requires, and the bucket that it may concern.
+
+    Routes and parameters are parsed just as the router parses them, so both values always belong to
+    the handler that will run.
     """
     for route in routes:
-        if isinstance(route, Route) and route.matches(dict(scope))[0] is Match.FULL:
-            return REQUIRED_ACTIONS.get(f"{scope['method']} {route.path_format}")
-    return None
+        match, found = route.matches(dict(scope))
+        if isinstance(route, Route) and match is Match.FULL:
+            named = found["path_params"] or QueryParams(scope["query_string"])
+            bucket = named.get("name" if "{name}" in route.path_format else "bucket", "")
+            return REQUIRED_ACTIONS.get(f"{scope['method']} {route.path_format}"), bucket
+    return None, ""

@@ -11,13 +11,12 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from rucket.model.client_address import is_within
 from rucket.model.errors import AccessDenied, ValidationError
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.actions import ACTIONS, is_admin_action
 from rucket.policy.policy_conditions import lookup
 from rucket.service.admin.name_search import search_buckets
-from rucket.service.authorization.admin_actions import decide_admin_action
+from rucket.service.authorization.admin_actions import decide_admin_action, require_network
 from rucket.service.authorization.decision import decide_action
 from rucket.service.authorization.prefix_samples import relevant_statements
 from rucket.service.authorization.usable_prefixes import SAMPLES_MAX, BucketReach, named_buckets
@@ -102,12 +101,12 @@ def _is_allowed(call: Call, access: Access, reach: BucketReach | None) -> bool:
 
 
 def _allows_admin_action(call: Call, access: Access) -> bool:
-    settings, host = call.context.settings, call.request.remote.rpartition(":")[0]
-    if settings.admin_networks and not is_within(host, settings.admin_networks):
-        return False
+    settings = call.context.settings
     if access.action != "admin:ListServiceKeys":
-        return decide_admin_action(settings, access).is_allowed
+        return decide_admin_action(settings, access, call.text("Bucket", "")).is_allowed
     try:
+        # Users need no admin action for their own keys, but they need the admin API.
+        require_network(call.request.remote, settings.admin_networks)
         authorize_key_action(settings, access, access.requester)
     except AccessDenied:
         return False

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
 
 import msgspec
 
 from rucket.model.errors import InvalidAction, ValidationError
-from rucket.service.identity.users import is_known_account
+from rucket.service.identity.users import find_requester, is_known_account
 from rucket.service.sessions import assume_role, sign_in
 from rucket.service.sessions.issuing import DURATION_S_MIN, ROLE_DURATION_S_MAX
 from rucket.service.sessions.session_requests import SessionRequest
@@ -25,11 +26,13 @@ from rucket.wire.iam.call import STS, Operation
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
+    from rucket.policy.requester import Requester
     from rucket.service.sessions.issuing import IssuedSession
     from rucket.wire.iam.call import Call, Value
 
 _WEB_TOKEN_LENGTH_MAX: Final = 20_000
 _ROLE_ARN: Final = re.compile(r"arn:aws:iam::[0-9]*:role/[!-~]{1,1024}")
+_NAME: Final = re.compile(r"[A-Za-z0-9_+=,.@-]+")
 _PLACEHOLDER_ARN: Final = re.compile(r"arn:(?!aws)[!-~]{1,1024}")
 """Matches a placeholder ARN such as ``arn:xxx:xxx:xxx:xxxx``. MinIO clients send such a value
 because the SDKs require a RoleArn.
@@ -161,24 +164,36 @@ def _is_placeholder(call: Call, role_arn: str) -> bool:
 
     An ARN in a local account is not a placeholder, even if its role is missing. Otherwise, deleting
     or misspelling a narrow role would produce sessions with all of the caller's permissions. The
-    same applies to the name of a role in the caller's account with a mistyped account ID.
+    same applies to any text that ends with the name of a role in the caller's account, however
+    malformed the rest is.
     """
-    if _PLACEHOLDER_ARN.fullmatch(role_arn):
+    settings, is_conventional = call.context.settings, _PLACEHOLDER_ARN.fullmatch(role_arn)
+    if not (is_conventional or settings.accepts_placeholder_roles):
+        return False
+    account_id = call.request.requester.account_id
+    if _ends_with_role(call, role_arn):
+        return False
+    if is_conventional:
         return True
-    settings = call.context.settings
-    if not settings.accepts_placeholder_roles:
-        return False
-    account_id, name = call.request.requester.account_id, role_arn.rpartition("/")[2]
-    if _ROLE_ARN.fullmatch(role_arn) and call.context.index.read(
-        lambda snapshot: find_by_name(snapshot, account_id, RecordType.ROLE, name)
-    ):
-        return False
     found = re.search("[0-9]{12}", role_arn)
     if found is None:
         return True
     return found[0] != account_id and not call.context.index.read(
         lambda snapshot: is_known_account(settings, snapshot, found[0])
     )
+
+
+def _ends_with_role(call: Call, text: str) -> bool:
+    context, requester = call.context, call.request.requester
+    owners: list[Requester | None] = [requester]
+    if requester.is_anonymous:  # A web identity belongs to the account of its issuer.
+        owners = [find_requester(context, it.account) for it in context.settings.issuers.values()]
+    with context.index.snapshot() as snapshot:
+        return any(
+            find_by_name(snapshot, owner.account_id, RecordType.ROLE, name)
+            for name in _NAME.findall(unquote(text))[-1:]
+            for owner in filter(None, owners)
+        )
 
 
 def _session_request(call: Call) -> SessionRequest:

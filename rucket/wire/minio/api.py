@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
-from rucket.service.authorization.admin_actions import is_in_root_account
+from rucket.service.authorization.admin_actions import is_in_root_account, require_network
 from rucket.service.authorization.decision import Decision, Reason
 from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
@@ -29,7 +29,7 @@ from rucket.service.minio import payload_encryption
 from rucket.service.minio.key_derivation_queue import KeyDerivationQueue
 from rucket.service.node_versions import await_startup_version
 from rucket.service.sessions.credentials import resolve_credentials
-from rucket.wire.admin.api import BODY_SIZE_BYTES_MAX, require_network
+from rucket.wire.admin.api import BODY_SIZE_BYTES_MAX
 from rucket.wire.admin.documents import JSON
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.minio import (

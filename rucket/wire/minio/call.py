@@ -149,9 +149,9 @@ class AdminCall:
             return False
         return True
 
-    def authorize_admin(self, action: str) -> None:
+    def authorize_admin(self, action: str, bucket: str = "") -> None:
         """Raises AccessDenied unless an ``admin:`` action is allowed."""
-        authorize_admin_action(self.context.settings, access_of(self.request, action))
+        authorize_admin_action(self.context.settings, access_of(self.request, action), bucket)
 
     def is_admin_allowed(self, action: str) -> bool:
         """Like `is_allowed`, for an ``admin:`` action."""

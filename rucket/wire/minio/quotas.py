@@ -32,7 +32,7 @@ class _Quota(msgspec.Struct):
 
 def _bucket(call: AdminCall, action: str) -> str:
     call.audit_parameters["BucketName"] = bucket = call.parameter("bucket")
-    call.authorize_admin(action)
+    call.authorize_admin(action, bucket)
     return bucket
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import AccessDenied, InvalidAccessKeyId, InvalidArgument, S3Error
+from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.notifications.live_events import LiveEvents, Subscription
 from rucket.service.s3.buckets import existing_bucket, iter_buckets
 from rucket.state.rows import applied_position
@@ -62,6 +63,8 @@ async def listen(exchange: Exchange, request: S3Request, context: ServiceContext
     if "ping" in query and not ping_s:
         raise InvalidArgument("ping must be a positive number of seconds.", ArgumentName="ping")
     context.singleton(LiveEvents).check_capacity()
+    if (audited := AUDITED_REQUEST.get()) is not None:
+        audited.opened()
     stream = _Stream(exchange, request, context, Subscription(request.bucket, rule, after), access)
     framing = [("transfer-encoding", "chunked")] if stream.is_chunked else []
     return S3Response(headers=[*_HEADERS, *framing], body=stream.chunks(ping_s))
@@ -110,11 +113,10 @@ class _Stream:
                     request = self._reauthenticate()
                     with self._context.index.snapshot() as snapshot:
                         events = self._access.permitted(request, events, snapshot)
-                    data = b"".join(
-                        event.line
-                        for event in events
-                        if subscription.rule.matches(event.name, event.key)
-                    )
+                    events = [it for it in events if subscription.rule.matches(it.name, it.key)]
+                    if request.trail is not None:
+                        request.trail.record_streamed([f"{it.bucket}/{it.key}" for it in events])
+                    data = b"".join(event.line for event in events)
                     if ping_s and now_s() - pinged_s >= ping_s:
                         data, pinged_s = data + _PING, now_s()
                     if data or is_idle:

@@ -17,12 +17,12 @@ from rucket.model.errors import InvalidAccessKeyId, S3Error, SignatureDoesNotMat
 from rucket.model.json_lines import encode_line
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.audit.timestamps import audit_time
-from rucket.service.authorization.decision import DecisionTrail
+from rucket.service.authorization.decision import KEYS_PER_RECORD_MAX, DecisionTrail
 from rucket.wire.http.url_headers import headers_from_query
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rucket.policy.requester import Requester, Session
     from rucket.service.audit.changes import AuditedRequest
@@ -30,8 +30,12 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
 
+    _Results = Callable[[Exchange, float], Iterable[tuple[str, dict[str, object]]]]
+    """Yields the suffix of the ID and the result for each record of a request."""
+
 _QUERY_PARAMETERS: Final = frozenset(
-    "versionId uploadId partNumber prefix force dry_run time keep-new include-uncertain".split()
+    "versionId uploadId partNumber prefix suffix force dry_run time keep-new "
+    "include-uncertain".split()
 )
 _FORM_PARAMETERS: Final = frozenset(
     "UserName NewUserName GroupName NewGroupName RoleName PolicyName PolicyArn VersionId Status "
@@ -42,7 +46,6 @@ _CLAIMED_KEY: Final = re.compile(
     r"(?:Credential=|AWSAccessKeyId=|^AWS )([A-Za-z0-9_+.@-]{3,128})(?:[/:&]|%2[Ff]|$)"
 )
 _TEXT_LENGTH_MAX: Final = 256
-_EXTRACTED_KEYS_MAX: Final = 1000
 _PATH_LENGTH_MAX: Final = 2048
 _MS_PER_S: Final = 1000
 _RENAME_SOURCE: Final = "x-amz-rename-source"
@@ -67,34 +70,36 @@ class RequestAudit:
         task's changes to the request.
         """
         exchange.trail = DecisionTrail()
-        AUDITED_REQUEST.set(_Request(self._context, exchange))
+        AUDITED_REQUEST.set(_Request(self._context, exchange, self._add))
 
     def finish(self, exchange: Exchange) -> None:
         """Queues the record of the request that the current task has served. Never raises."""
         request = AUDITED_REQUEST.get()
         AUDITED_REQUEST.set(None)
-        if request is None or not self._is_recorded(exchange):
+        if request is not None:
+            self._add(request, exchange, _final_results)
+
+    def _add(self, request: AuditedRequest, exchange: Exchange, results: _Results) -> None:
+        if not self._is_recorded(exchange):
             return
         try:
-            line = self._line(request, exchange)
+            duration_s = self._context.clock.monotonic_s() - exchange.started_s
+            fields = request.describe()
+            for suffix, result in results(exchange, duration_s):
+                record = {
+                    "time": audit_time(exchange.received_ms),
+                    "id": exchange.request_id + suffix,
+                    "type": "request",
+                    **fields,
+                    "result": result,
+                }
+                line = encode_line(record) + b"\n"
+                for queue in self._queues:
+                    queue.add(line)
         except Exception:
             for queue in self._queues:
                 queue.count_dropped()
             _logger.exception("The audit record of request %s was dropped.", exchange.request_id)
-            return
-        for queue in self._queues:
-            queue.add(line)
-
-    def _line(self, request: AuditedRequest, exchange: Exchange) -> bytes:
-        duration_s = self._context.clock.monotonic_s() - exchange.started_s
-        record = {
-            "time": audit_time(exchange.received_ms),
-            "id": exchange.request_id,
-            "type": "request",
-            **request.describe(),
-            "result": _result(exchange, duration_s),
-        }
-        return encode_line(record) + b"\n"
 
     def _is_recorded(self, exchange: Exchange) -> bool:
         if self._scope == "none" or exchange.operation == "Health":
@@ -107,9 +112,15 @@ class RequestAudit:
 class _Request:
     """Implements `AuditedRequest`."""
 
-    __slots__ = ("_access_key_id", "_context", "_exchange", "_issued", "_requester")
+    __slots__ = ("_access_key_id", "_add", "_context", "_exchange", "_issued", "_requester")
 
-    def __init__(self, context: ServiceContext, exchange: Exchange) -> None:
+    def __init__(
+        self,
+        context: ServiceContext,
+        exchange: Exchange,
+        add: Callable[[AuditedRequest, Exchange, _Results], None],
+    ) -> None:
+        self._add = add
         self._context = context
         self._exchange = exchange
         self._requester: Requester | None = None
@@ -121,6 +132,9 @@ class _Request:
 
     def issued(self, requester: Requester, access_key_id: str) -> None:
         self._issued = _actor(requester, access_key_id)
+
+    def opened(self) -> None:
+        self._add(self, self._exchange, _opening_results)
 
     def describe(self) -> dict[str, object]:
         exchange, settings, requester = self._exchange, self._context.settings, self._requester
@@ -244,6 +258,22 @@ def _select_parameters(pairs: Iterable[tuple[str, str]], names: frozenset[str]) 
     return {name: value[:_PATH_LENGTH_MAX] for name, value in pairs if name in names}
 
 
+def _opening_results(
+    exchange: Exchange, duration_s: float
+) -> Iterator[tuple[str, dict[str, object]]]:
+    yield "-open", _result(exchange, duration_s) | {"status": HTTPStatus.OK.value, "is_open": True}
+
+
+def _final_results(
+    exchange: Exchange, duration_s: float
+) -> Iterator[tuple[str, dict[str, object]]]:
+    result = _result(exchange, duration_s)
+    yield "", result
+    keys = () if exchange.trail is None else exchange.trail.extracted
+    for start in range(KEYS_PER_RECORD_MAX, len(keys), KEYS_PER_RECORD_MAX):
+        yield f"-{start}", result | {"extracted": keys[start : start + KEYS_PER_RECORD_MAX]}
+
+
 def _result(exchange: Exchange, duration_s: float) -> dict[str, object]:
     result: dict[str, object] = {
         "status": exchange.status,
@@ -254,9 +284,14 @@ def _result(exchange: Exchange, duration_s: float) -> dict[str, object]:
     }
     if version_id := dict(exchange.response_headers).get("x-amz-version-id"):
         result["version_id"] = version_id
-    if exchange.trail is not None and exchange.trail.extracted:
-        result["extracted"] = exchange.trail.extracted[:_EXTRACTED_KEYS_MAX]
-        result["extracted_count"] = len(exchange.trail.extracted)
+    if (trail := exchange.trail) is not None:
+        if trail.extracted:
+            result["extracted"] = trail.extracted[:KEYS_PER_RECORD_MAX]
+            result["extracted_count"] = len(trail.extracted)
+        if trail.changed:
+            result["changed"] = [each._asdict() for each in trail.changed]
+        if trail.streamed:
+            result["streamed"], result["streamed_count"] = trail.streamed, trail.streamed_count
     if exchange.deleted:
         result["deleted"] = exchange.deleted
     return result

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import InvalidArgument
 from rucket.model.hlc import physical_ms_of
 from rucket.model.version_ids import version_id_of
-from rucket.service.authorization.decision import authorize
+from rucket.service.authorization.decision import ChangedKey, authorize
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.key_history import ExpiredHistory
 from rucket.service.s3.prefix_restore import Effect, PrefixRestore
@@ -96,7 +96,18 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
             for history, effect, _ in results
             if effect is Effect.DELETED
         ]
+        if request.trail is not None:
+            request.trail.changed += _changes(results)
     return response
+
+
+def _changes(results: list[KeyResult]) -> Iterator[ChangedKey]:
+    for history, effect, error in results:
+        if error is not None or effect in {Effect.REVERTED, Effect.UNDELETED, Effect.DELETED}:
+            restored = "" if history.wanted is None else version_id_of(history.wanted)
+            yield ChangedKey(
+                str(effect), history.key, restored, "" if error is None else error.code
+            )
 
 
 def _authorize(

@@ -1,6 +1,7 @@
 """Resolves keys that start with a slash, for buckets that strip the slash as MinIO does.
 
 Keys are resolved before authorization, so policies, storage and events all see the same key.
+Restrictions also apply to the other spelling (`rucket.service.authorization.key_spellings`).
 
 Such a bucket can still hold a key with a leading slash, for example after an import from S3 or a
 write in a region on an earlier release. That key is not rewritten. Otherwise, the object would be
@@ -10,14 +11,13 @@ unreachable, and a client that deletes the listed key would delete a different o
 from __future__ import annotations
 
 import dataclasses
-import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 import msgspec
 
-from rucket.model.compatibility import compatibility_of
+from rucket.model.compatibility import compatibility_of, strip_slashes
 from rucket.model.errors import NoSuchUpload, S3Error
 from rucket.service.s3.multipart import parse_upload_id
 from rucket.state.object_versions import find_version
@@ -41,8 +41,6 @@ SOURCE_HEADERS: Final = {
 }
 """The header that names a second object, by operation."""
 
-_SLASHES: Final = re.compile("/+")
-
 
 async def resolve_key(context: ServiceContext, name: str, key: str, upload_id: str = "") -> str:
     """Returns the stored key that `key` addresses in the named bucket.
@@ -62,7 +60,7 @@ async def resolve_key(context: ServiceContext, name: str, key: str, upload_id: s
                 return True
         return find_version(snapshot, bucket.bucket_id, key, None) is not None
 
-    stripped = _SLASHES.sub("/", key)[1:]
+    stripped = strip_slashes(key)
     return key if not stripped or await context.index.look_up(is_stored) else stripped
 
 

@@ -2,6 +2,7 @@
 
 The version ID is split off before decoding, so a key may contain an encoded question mark. As in a
 query, ``+`` is a space and ``%2B`` is a plus sign, because some clients use HTML form encoding.
+The version ID is exempt, because it never contains a space and boto3 does not encode it.
 Source: S3 API Reference, "CopyObject".
 """
 
@@ -41,7 +42,7 @@ def parse_copy_source(header: str) -> CopySource:
     """
     path, separator, raw_version_id = header.strip(" \t").partition(_VERSION_PARAMETER)
     path = _ADDRESS.sub("", path, count=1)
-    bucket, slash, key = _decode(path, header).removeprefix("/").partition("/")
+    bucket, slash, key = _decode(path.replace("+", " "), header).removeprefix("/").partition("/")
     version_id = _decode(raw_version_id, header) if separator else None
     if not bucket or not slash or not key or bucket.startswith(_ARN_PREFIX) or version_id == "":
         raise _invalid(header)
@@ -50,7 +51,7 @@ def parse_copy_source(header: str) -> CopySource:
 
 def _decode(text: str, header: str) -> str:
     try:
-        return percent_decode(text.replace("+", " ").encode("latin-1", "replace"))
+        return percent_decode(text.encode("latin-1", "replace"))
     except InvalidURI as error:
         raise _invalid(header) from error
 

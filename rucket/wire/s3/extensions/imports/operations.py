@@ -22,6 +22,7 @@ from rucket.model.records import Content, Stream
 from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.authorization.admin_actions import IMPORT_OBJECTS, authorize_admin_action
+from rucket.service.authorization.decision import ChangedKey
 from rucket.service.imports.control import check_supports_imports, control_import
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.passes import ImportPass
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
 _CONTROL: Final = msgspec.json.Decoder(ImportControl)
 _CONTROL_BYTES_MAX: Final = 16 * 1024
 _CHANGES_IN_FLIGHT_MAX: Final = 64
+_AUDITED_LENGTH_MAX: Final = 1024
 
 
 async def get_import(request: S3Request, context: ServiceContext) -> S3Response:
@@ -108,11 +110,21 @@ async def import_changes(request: S3Request, context: ServiceContext) -> S3Respo
                 if is_transient or isinstance(error, RequestTimeout):
                     raise
                 results[index] = ChangeResult("failed", code=error.code, message=message_of(error))
+            _audit(request, changes[index][0], results[index])
 
         indexes = range(len(changes))
         await for_each_concurrently(context.tasks, indexes, apply, _CHANGES_IN_FLIGHT_MAX)
     current.check_current()
     return json_response([results[index] for index in indexes])
+
+
+def _audit(request: S3Request, change: Change, result: ChangeResult) -> None:
+    """Records a change at once, so that it is audited even if the rest of its batch fails."""
+    if request.trail is not None and result.status != "unchanged":
+        action = str(change.__struct_config__.tag)
+        # A change that failed validation can have names of any length.
+        key, version_id = change.key[:_AUDITED_LENGTH_MAX], change.version_id[:_AUDITED_LENGTH_MAX]
+        request.trail.changed.append(ChangedKey(action, key, version_id, result.code))
 
 
 async def _apply(
@@ -181,7 +193,9 @@ def _check_storage_class(context: ServiceContext, name: str) -> None:
 
 
 def _authorized_bucket(request: S3Request, context: ServiceContext) -> BucketInfo:
-    authorize_admin_action(context.settings, access_of(request, IMPORT_OBJECTS))
+    authorize_admin_action(
+        context.settings, access_of(request, IMPORT_OBJECTS), request.bucket or ""
+    )
     # After NoSuchBucket, the client would create a bucket that cannot ignore ACLs yet.
     check_supports_imports(context)
     return context.index.read(lambda snapshot: existing_bucket(snapshot, request.bucket or ""))

@@ -171,6 +171,64 @@ def test_a_local_role_with_a_wrong_account_is_not_a_placeholder(store, account):
     assert app.assume(f"arn:aws:iam::{account}:role/narrow") == "AccessDenied"
 
 
+@pytest.mark.parametrize(
+    "arn",
+    [
+        *(f"arn:aws:iam::{each}:role/narrow" for each in ("$ACCOUNT", "None", "${account}")),
+        *("narrow", "role/Narrow ", "arn:aws:iam:::role:narrow", "arn%3Aaws%3Arole%2Fnarrow"),
+        "arn:minio:iam:::role/narrow",
+    ],
+)
+def test_a_malformed_arn_that_names_a_local_role_is_not_a_placeholder(store, arn):
+    store.restart(accepts_placeholder_roles=True)
+    store.role("narrow", reading("a/"))
+    assert store.user("app", reading("")).assume(arn) == "ValidationError"
+
+
+def _rule(effect, resource, element="Resource", **more):
+    return {"Effect": effect, "Action": "s3:*", element: f"arn:aws:s3:::{resource}", **more}
+
+
+@pytest.mark.parametrize("place", ["bucket", "identity"])
+@pytest.mark.parametrize("pattern", ["/private/*", "private/*", "//private//*", "/priv*/*"])
+@pytest.mark.parametrize("is_deny", [True, False])
+def test_a_restriction_applies_to_both_spellings_of_a_key(store, place, pattern, is_deny):
+    old = "//private//old" if pattern.startswith("//") else "/private/old"
+    store.root.request("PUT", f"/data/{old}", b"x")
+    rules = [_rule("Allow", f"data/{pattern}", "NotResource")]
+    if is_deny:
+        rules = [_rule("Allow", "data/*"), _rule("Deny", f"data/{pattern}")]
+    if place == "identity":
+        reader = store.user("app", json.dumps({"Statement": rules}))
+    else:
+        document = json.dumps({"Statement": [each | {"Principal": "*"} for each in rules]})
+        reader = store.nobody
+    _convert(store, strip_leading_slashes=True)
+    for key in ("/private/new", "/public/new"):
+        assert store.root.request("PUT", f"/data/{key}", b"x").code == "ok"
+    if place == "bucket":
+        assert store.root.request("PUT", "/data?policy", document.encode()).code == "ok"
+
+    assert {reader.get(key) for key in (old, "/private/new", "private/new")} == {"AccessDenied"}
+    assert {reader.get(key) for key in ("/public/new", "public/new")} == {"ok"}
+
+
+@pytest.mark.parametrize("strips", [True, False])
+def test_a_denied_listing_prefix_has_two_spellings_only_if_slashes_are_stripped(store, strips):
+    denial = _rule("Deny", "data", Condition={"StringLike": {"s3:prefix": "/private/*"}})
+    app = store.user("app", json.dumps({"Statement": [_rule("Allow", "data"), denial]}))
+    _convert(store, strip_leading_slashes=strips, expire_uploads=True)
+    assert app.request("GET", "/data?prefix=private/").code == ("AccessDenied" if strips else "ok")
+    assert app.request("GET", "/data?prefix=public/").code == "ok"
+
+
+def test_a_deny_of_subfolders_does_not_match_a_key_through_its_other_spelling(store):
+    rules = [_rule("Allow", "data/*"), _rule("Deny", "data/*/*")]
+    app = store.user("app", json.dumps({"Statement": rules}))
+    _convert(store, strip_leading_slashes=True)
+    assert app.request("PUT", "/data//top", b"x").code == "ok"
+
+
 def test_a_long_session_outlives_key_rotations_and_then_expires(store):
     app = store.user("app", reading(""))
     assert app.call("AssumeRole", DurationSeconds=_DAY_S).code == "ValidationError"

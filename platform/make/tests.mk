@@ -65,7 +65,7 @@ brokers-test: .venv/installed ## Test notifications with a real RabbitMQ and a r
 	@$(PYTEST) tests/brokers -n 2
 
 .PHONY: minio-test
-minio-test: .venv/installed ## Test with the real mc and a real MinIO server (installs both with micromamba if they are missing)
+minio-test: .venv/installed ## Test with the real mc, MinIO, Garage and SeaweedFS (installed with micromamba) and with Debian's Ceph
 	@$(PYTEST) tests/minio -n 2 --dist loadfile --timeout 900
 
 .PHONY: console-test

@@ -214,10 +214,16 @@ def test_encrypted_objects_move_over_tls_and_sse_c_is_named(tmp_path, server):
         assert "--source-ca" in _import(source, server, bucket, exit_code=1)["error"]
         arguments = bucket, "--source-ca", str(endpoint.ca_file), "--finish"
         report = _import(source, server, *arguments, exit_code=1)
+        assert {each["key"] for each in report["problems"]} == {"c", "aws:kms"}
+        arguments = *arguments, "--accept-losses"
+        report = _import(source, server, *arguments, exit_code=1)
         assert [(p["key"], "SSE-C" in p["reason"]) for p in report["problems"]] == [("c", True)]
         assert _import(source, server, *arguments, "--accept-missing", exit_code=1)["finished"]
         old.delete_object(Bucket=bucket, Key="c")
-        assert history(client_of(server), bucket) == history(old, bucket)
+        expected = history(old, bucket)
+        kms = expected["aws:kms", "Versions"][0]
+        kms |= {"ETag": kms["ETag"][:-1] + '-1"', "first part": len(b"secret")}
+        assert history(client_of(server), bucket) == expected
 
 
 def test_the_first_key_may_contain_a_control_character(minio, server, bucket):

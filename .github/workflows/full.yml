@@ -14,12 +14,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, simulators, slow, versions]
+        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, simulators, slow, soak, versions]
         include:
           - part: chaos
             report: chaos
           - part: conformance
             report: conformance
+          - part: soak
+            report: soak
     uses: ./.github/workflows/make.yml
     with:
       command: make ci-full PARTS=${{ matrix.part }}

@@ -99,6 +99,10 @@ kubernetes-test-all: tools ## Run all tests on a local Kubernetes: documented co
 kubernetes-proof: tools ## Measure client impact while a ten-pod cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")
 	@.venv/bin/python -m tests.kubernetes.local .venv/bin/python -m tests.kubernetes.proof $(ARGS)
 
+.PHONY: soak
+soak: .venv/installed ## Run a cluster with small disks under load for an hour, with restarts (as root): make soak ARGS="--nodes 5 --report DIR"
+	@.venv/bin/python -m chaos.soak $(ARGS)
+
 .PHONY: installed-test
 installed-test: tools ## Install the wheel outside the checkout and deploy from there, to processes and (as root) to hosts
 	@$(PYTEST) tests/installed

@@ -1,0 +1,251 @@
+"""Drives a soak test: the load, the restarts, the samples and the final check."""
+
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
+from datetime import UTC, datetime
+from itertools import cycle
+from pathlib import Path
+
+from botocore.exceptions import BotoCoreError, ClientError
+from mypy_boto3_s3 import S3Client
+
+from chaos.soak import limits
+from chaos.soak.clients import BUCKETS, EXPIRING, MEAN_SIZE_BYTES, PLAIN, Client, Name
+from chaos.soak.verdict import Record
+from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
+from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.program import log
+from loadtests.bench.servers.rucket import LEADER, Rucket, Settings
+from rucket_platform.clients.connection import Connection
+from rucket_platform.clients.listings import keys_of, pages_of
+from rucket_platform.clients.s3 import s3_client
+from rucket_platform.faults.disks import small_disk
+from rucket_platform.reports.content import Band
+from rucket_platform.wait import poll
+
+_SETTINGS: Settings = {
+    "server": {"workers": 1},
+    "storage.lifecycle": {"day_s": 10, "interval_s": 5},
+    "logging": {"log_requests": False},
+}
+_CLIENT_COUNT = 10
+_LIVE_SHARE = 0.15
+"""The share of the disks that the clients' keys would fill with three copies of each."""
+_CAPACITY_S = 30.0
+_SAMPLE_INTERVAL_S = 5.0
+_DOWN_S = 5.0
+_STOP_TIMEOUT_S = 120.0
+_DRAIN_TIMEOUT_S = 300.0
+
+
+class Soak:
+    """One soak test on a running cluster.
+
+    Args:
+        cores: The CPU limit of each node. A starting node has no limit.
+    """
+
+    def __init__(
+        self,
+        cluster: Rucket,
+        nodes: Sequence[S3Client],
+        disks: Sequence[Path],
+        groups: Sequence[CpuGroup],
+        cores: float,
+    ) -> None:
+        self._cluster, self._nodes, self._disks = cluster, nodes, disks
+        self._groups, self._cores = groups, cores
+        # A restart would hide a leak, so one node runs from the start to the end.
+        self._steady = (cluster.find(LEADER) + 1) % len(nodes)
+        self._restarting: int | None = None
+        self._lock = threading.Lock()
+        self._stopped = threading.Event()
+
+    def run(self, record: Record, duration_s: float, restart_count: int, seed: int) -> None:
+        """Measure the capacity, apply half of it for `duration_s`, and check every object."""
+        self._create_buckets()
+        live_bytes = record.disks_bytes * _LIVE_SHARE / 3
+        key_count = max(2, round(live_bytes / MEAN_SIZE_BYTES / _CLIENT_COUNT / 2))
+        clients = [Client(self._nodes, n, key_count, seed) for n in range(_CLIENT_COUNT)]
+        with ThreadPoolExecutor(_CLIENT_COUNT + 2) as threads, ExitStack() as stack:
+            stack.callback(self._stopped.set)
+            list(threads.map(Client.fill, clients))
+            for group in self._groups:
+                group.limit(self._cores)
+            began_s = time.monotonic()
+            list(threads.map(lambda client: self._send(client, _CAPACITY_S, 0), clients))
+            count = sum(c.totals.operation_count - len(c.totals.failures) for c in clients)
+            record.capacity_per_s = max(count, 1) / (time.monotonic() - began_s)
+            record.planned_count = round(record.capacity_per_s / 2 * duration_s)
+            log(f"The cluster serves {record.capacity_per_s:.1f} operations per second.")
+            for client in clients:
+                client.reset_totals()
+            interval_s, began_s = 2 * _CLIENT_COUNT / record.capacity_per_s, time.monotonic()
+            work = [threads.submit(self._send, each, duration_s, interval_s) for each in clients]
+            work.append(threads.submit(self._restart, record, began_s, duration_s, restart_count))
+            while not all(each.done() for each in work):
+                self._sample(record, began_s)
+                for each in filter(lambda each: each.done(), work):
+                    each.result()
+                time.sleep(_SAMPLE_INTERVAL_S)
+            for each in work:
+                each.result()
+            log("The load has ended. Waiting for the background work, and checking all objects.")
+            poll(lambda: not self._leftovers(), timeout_s=_DRAIN_TIMEOUT_S, pause_s_max=2.0)
+            record.leftovers = self._leftovers()
+            self._check_listings(record, set().union(*threads.map(Client.read_all, clients)))
+        for client in clients:
+            record.checked_key_count += len(client.names)
+            record.operation_count += client.totals.operation_count
+            record.retry_count += client.totals.retry_count
+            record.acknowledged_bytes += client.totals.acknowledged_bytes
+            record.failures += client.totals.failures
+            record.wrong_objects += client.totals.wrong_reads
+
+    def _create_buckets(self) -> None:
+        s3 = self._nodes[0]
+        for bucket in BUCKETS:
+            s3.create_bucket(Bucket=bucket)
+            if bucket != PLAIN:
+                s3.put_bucket_versioning(
+                    Bucket=bucket, VersioningConfiguration={"Status": "Enabled"}
+                )
+            s3.put_bucket_lifecycle_configuration(
+                Bucket=bucket,
+                LifecycleConfiguration={
+                    "Rules": [
+                        {
+                            "Status": "Enabled",
+                            "Filter": {"Prefix": EXPIRING},
+                            "Expiration": {"Days": 1},
+                        },
+                        {
+                            "Status": "Enabled",
+                            "Filter": {"Prefix": "changing/"},
+                            "Expiration": {"ExpiredObjectDeleteMarker": True},
+                            "NoncurrentVersionExpiration": {"NoncurrentDays": 1},
+                            "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 6},
+                        },
+                    ]
+                },
+            )
+
+    def _send(self, client: Client, duration_s: float, interval_s: float) -> None:
+        """Keep to a fixed schedule, so that a slow cluster does not get less load."""
+        due_s = time.monotonic()
+        end_s = due_s + duration_s
+        while max(due_s, now_s := time.monotonic()) < end_s:
+            if self._stopped.wait(max(0, due_s - now_s)):
+                return
+            client.step()
+            due_s += interval_s
+
+    def _restart(self, record: Record, began_s: float, duration_s: float, count: int) -> None:
+        """Restart nodes in turn, beginning with the leader. Half of the restarts are crashes."""
+        node_count = len(self._nodes)
+        numbers = cycle((self._steady - n) % node_count for n in range(1, node_count))
+        for turn, number in zip(range(1, count + 1), numbers, strict=False):
+            if self._stopped.wait(began_s + duration_s * turn / (count + 1) - time.monotonic()):
+                return
+            server, is_crash = self._cluster.servers[number], turn % 4 < 2
+            with self._lock:
+                self._restarting = number
+            stopped_s = time.monotonic() - began_s
+            if not is_crash and server.process is not None:
+                server.process.terminate()
+                server.process.wait(_STOP_TIMEOUT_S)
+            server.kill()
+            time.sleep(_DOWN_S)
+            self._groups[number].limit(None)
+            self._cluster.start(number)
+            self._groups[number].limit(self._cores)
+            self._restarting = None
+            name = f"{'kill' if is_crash else 'stop'} {self._cluster.names[number]}"
+            record.restarts.append(Band(name, stopped_s, time.monotonic() - began_s))
+            log(f"Restart {turn} of {count} has finished ({name}).")
+
+    def _sample(self, record: Record, began_s: float) -> None:
+        highest: dict[limits.Gauge, float] = {}
+        for number in range(len(self._nodes)):
+            for gauge, value in self._read_node(number).items():
+                highest[gauge] = max(value, highest.get(gauge, 0))
+        with suppress(BotoCoreError, ClientError):  # The cluster may be electing a leader.
+            now = datetime.now(UTC)
+            pages = pages_of(
+                self._nodes[self._steady], "list_objects_v2", Bucket=PLAIN, Prefix=EXPIRING
+            )
+            dates = (entry["LastModified"] for page in pages for entry in page.get("Contents", []))
+            highest[limits.EXPIRY_DELAY] = (now - min(dates, default=now)).total_seconds()
+        record.samples.append((time.monotonic() - began_s, highest))
+
+    def _read_node(self, number: int) -> dict[limits.Gauge, float]:
+        metrics = self._cluster.metrics(number)
+        with self._lock:
+            if number == self._restarting:
+                return {}
+            server = self._cluster.servers[number]
+            if server.process is None or server.process.poll() is not None:
+                raise EndpointError(
+                    f"{self._cluster.names[number]} exited by itself. Its log ends with:\n"
+                    f"{server.log_tail()}"
+                )
+            return dict(limits.read_node(server.pid, self._disks[number], metrics))
+
+    def _leftovers(self) -> list[str]:
+        s3, found = self._nodes[self._steady], []
+        if next(keys_of(s3, Bucket=PLAIN, Prefix=EXPIRING), None):
+            found.append("Expired objects remain.")
+        for bucket in BUCKETS:
+            uploads = pages_of(s3, "list_multipart_uploads", Bucket=bucket)
+            if any(page.get("Uploads") for page in uploads):
+                found.append(f"Abandoned uploads remain in {bucket}.")
+            if any(
+                page.get("DeleteMarkers")
+                or not all(v["IsLatest"] for v in page.get("Versions", []))
+                for page in pages_of(s3, "list_object_versions", Bucket=bucket)
+            ):
+                found.append(f"Noncurrent versions or delete markers remain in {bucket}.")
+        for number, name in enumerate(self._cluster.names):
+            values = self._read_node(number)
+            found += (
+                f"{gauge.title} on {name}: {values.get(gauge, 'unknown')}"
+                for gauge in (limits.GARBAGE, limits.MISSING)
+                if values.get(gauge) != 0
+            )
+        return found
+
+    def _check_listings(self, record: Record, existing: set[Name]) -> None:
+        for node, s3 in zip(self._cluster.names, self._nodes, strict=True):
+            listed = {
+                (bucket, key)
+                for bucket in BUCKETS
+                for key in keys_of(s3, Bucket=bucket)
+                if not key.startswith(EXPIRING)
+            }
+            record.wrong_objects += (
+                f"The listing of {node} and a GET disagree about {bucket}/{key}"
+                for bucket, key in sorted(listed ^ existing)
+            )
+
+
+@contextmanager
+def soak_cluster(
+    folder: Path, node_count: int, disk_bytes: int, cores: float, program: Path | None
+) -> Iterator[Soak]:
+    """Start a cluster in which each node has its own small disk and CPU limit. Requires root."""
+    with ExitStack() as stack:
+        disks = [stack.enter_context(small_disk(disk_bytes)).directory for _ in range(node_count)]
+        groups = stack.enter_context(cpu_groups(node_count))
+        prefixes = [group.command_prefix for group in groups]
+        cluster = Rucket(folder, node_count, program=program, settings=_SETTINGS, prefixes=prefixes)
+        for server, disk in zip(cluster.servers, disks, strict=True):
+            (server.home / "data").symlink_to(disk)
+        stack.enter_context(cluster)
+        nodes = []
+        for node in map(cluster.endpoint.node, range(node_count)):
+            connection = Connection(node.url, node.region, node.access_key, node.secret_key)
+            nodes.append(stack.enter_context(closing(s3_client(connection, attempt_count_max=0))))
+        yield Soak(cluster, nodes, disks, groups, cores)

@@ -96,6 +96,8 @@ async def record_empty_start(context: ServiceContext) -> None:
     """
     peers = ",".join(context.settings.other_regions)
     with context.index.snapshot() as snapshot:
+        if snapshot.scan(Table.BUCKETS, b"", None, 1):
+            return
         is_empty = next_bucket_id(snapshot) == 1 and bool(stored_region_name(snapshot))
         is_due = is_empty and cluster_version(snapshot) >= ADMISSION_VERSION
         if not is_due or first_peers(snapshot) or not peers:

@@ -52,6 +52,7 @@ from rucket_platform.reports.page import html
 from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.selection import selected_target
 from rucket_platform.targets.users_file import read_users_file
+from rucket_platform.terminal_text import one_line
 from rucket_platform.tools.progress import Progress
 
 if TYPE_CHECKING:
@@ -122,7 +123,7 @@ def _announce_master(placement: Placement, progress: Progress) -> None:
 
 def _print_judgment(judgment: Judgment) -> ExitCode:
     for line in (*(f"warning: {text}" for text in judgment.warnings), *judgment.problems):
-        print(line)
+        print(one_line(line))
     print(f"{judgment.verdict.label}: {judgment.summary}", flush=True)
     return judgment.exit_code
 

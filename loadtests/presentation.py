@@ -28,6 +28,7 @@ from rucket_platform.reports.content import (
 from rucket_platform.reports.content import Outcome as CaseOutcome
 from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import format_cell, html
+from rucket_platform.terminal_text import one_line
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -100,7 +101,10 @@ def generator_cost(outcome: Outcome) -> str:
 
 def table_text(table: Table) -> str:
     """Format a table for a terminal."""
-    rows = [table.columns, *(tuple(map(format_cell, row)) for row in table.rows)]
+    rows = [
+        table.columns,
+        *(tuple(one_line(format_cell(cell)) for cell in row) for row in table.rows),
+    ]
     first_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
     return "\n".join(
         "  ".join((first.ljust(first_width), *map(str.rjust, rest, widths)))

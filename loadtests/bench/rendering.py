@@ -1,5 +1,6 @@
 """Renders a benchmark's result for the terminal, and as Markdown, HTML and JSON."""
 
+import sys
 from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
@@ -12,6 +13,7 @@ from rich.table import Table as TerminalTable
 from loadtests.bench.results import Result, Run
 from rucket_platform.reports.content import Cell, Facts, Report, Section, Table, Text
 from rucket_platform.reports.page import format_cell, html, is_numeric
+from rucket_platform.terminal_text import unescaped
 
 FORMAT_VERSION = 2
 FILE_WIDTH = 200
@@ -19,7 +21,7 @@ FILE_WIDTH = 200
 
 def print_result(result: Result) -> None:
     """Print the paragraphs, the tables and the verdict."""
-    console = Console(markup=False, highlight=False, emoji=False)
+    console = Console(file=unescaped(sys.stdout), markup=False, highlight=False, emoji=False)
     if not console.is_terminal:
         console.width = FILE_WIDTH
     for block in (*result.blocks, Text(result.verdict.sentence)):

@@ -12,6 +12,7 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, NoReturn
 
 from rucket_platform.errors import PlatformError
+from rucket_platform.terminal_text import escaping_output
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -42,7 +43,11 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
 
     The first SIGINT, SIGTERM or SIGHUP starts the cleanup. Further signals do not interrupt it.
     """
-    options = parser.parse_args(arguments)
+    with escaping_output():
+        return _run(parser.parse_args(arguments))
+
+
+def _run(options: argparse.Namespace) -> ExitCode:
     previous_handlers = {number: signal.signal(number, _interrupt) for number in _SIGNALS}
     try:
         return ExitCode(options.run(options))

@@ -29,6 +29,7 @@ from rucket.cli.geo_comparison import (
     verify,
 )
 from rucket.cli.server_options import ConfirmedOption
+from rucket.cli.terminal_text import one_line
 
 app = command_group(
     "geo",
@@ -99,9 +100,9 @@ def status(
         print_table(response["regions"], columns)
     for region in response["regions"]:
         if region["reason"]:
-            typer.echo(f"\n{region['name']}: {region['reason']}")
+            typer.echo(f"\n{region['name']}: {one_line(region['reason'])}")
         elif reason := region.get("comparison", {}).get("reason"):
-            typer.echo(f"\ncomparison with {region['name']}: {reason}")
+            typer.echo(f"\ncomparison with {region['name']}: {one_line(reason)}")
 
 
 def _last_comparison(peer: dict[str, Any]) -> str:

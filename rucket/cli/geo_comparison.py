@@ -20,6 +20,7 @@ from rucket.cli.admin.options import (
     print_table,
 )
 from rucket.cli.server_options import ConfirmedOption
+from rucket.cli.terminal_text import one_line
 from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock
 
@@ -224,7 +225,7 @@ def _report(view: Any, output: Format, *, reads_data: bool = False) -> None:
             _print_gaps(gaps, _unlisted_count(peers))
         for peer in peers:
             if peer["reason"]:
-                typer.echo(f"\n{peer['name']}: {peer['reason']}")
+                typer.echo(f"\n{peer['name']}: {one_line(peer['reason'])}")
         if view["result"] == "running":
             typer.echo(
                 "\nThe result is unknown, because the comparison is still running. Run the command "

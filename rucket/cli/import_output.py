@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Final, Self
 
 import typer
@@ -9,6 +10,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 from typing_extensions import override
 
+from rucket.cli.terminal_text import unescaped
 from rucket.console.formatting import format_bytes
 from rucket.migration.objects.report import Observer
 
@@ -35,7 +37,7 @@ class ImportProgress(Observer):
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._console = Console(stderr=True)
+        self._console = Console(file=unescaped(sys.stderr))
         self._has_bar = self._console.is_terminal
         self._bar = Progress(
             TextColumn("{task.description}", markup=False),

@@ -169,7 +169,7 @@ def import_settings(
         )
     else:
         for warning in warnings:
-            typer.echo(f"\nWarning: {warning}")
+            typer.echo(f"\nWarning: {printable(warning)}")
         shown = [each for each in Status if compare or each is not Status.SURPLUS]
         totals = ", ".join(f"{_label(each, dry_run=dry_run)}: {counts[each]}" for each in shown)
         typer.echo(

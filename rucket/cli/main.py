@@ -21,6 +21,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from rucket.cli.command_group import CommandGroup
+from rucket.cli.terminal_text import escaping_output
 from rucket.model.errors import ConfigurationError, RucketError
 
 _COMMANDS: Final = {
@@ -168,6 +169,11 @@ def translate_minio_arguments(arguments: list[str]) -> list[str]:
 
 def main() -> None:
     """Runs the command line and exits the process."""
+    with escaping_output():
+        _run()
+
+
+def _run() -> None:
     try:
         app(translate_minio_arguments(sys.argv[1:]), prog_name="rucket")
     except ConfigurationError as error:

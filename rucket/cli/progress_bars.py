@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Self
 
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextColumn
+
+from rucket.cli.terminal_text import unescaped
 
 
 class ProgressBars:
     """Shows a progress bar for each stage on standard error, if that is a terminal."""
 
     def __init__(self) -> None:
-        console = Console(stderr=True)
+        console = Console(file=unescaped(sys.stderr))
         columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn())
         self._progress = Progress(
             *columns, console=console, transient=True, disable=not console.is_terminal

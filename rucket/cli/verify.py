@@ -16,6 +16,7 @@ from rucket.cli.cluster_backups import has_cluster_backups
 from rucket.cli.cluster_backups import verify as verify_cluster_backups
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
+from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.daemon.wiring.database import connect
 from rucket.datadir.metadata_mode import uses_database
@@ -119,7 +120,7 @@ def _print(report: VerifyReport) -> None:
     for note in report.notes:
         typer.echo(f"note            {note}")
     for problem in report.problems:
-        typer.echo(f"PROBLEM         {problem.area}: {problem.what}: {problem.detail}")
+        typer.echo(one_line(f"PROBLEM         {problem.area}: {problem.what}: {problem.detail}"))
     for repair in report.repairs:
         typer.echo(f"repair          {repair}")
     count = len(report.problems)

@@ -15,6 +15,7 @@ from pathlib import Path
 from rucket_platform.installation import shell_name
 from rucket_platform.invocation import COMMAND_VARIABLE
 from rucket_platform.resources import product_version, resource
+from rucket_platform.terminal_text import escaping_output
 
 _EXIT_USAGE = 2
 _STACK_COMMANDS = {
@@ -83,7 +84,8 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _run(module: str, arguments: list[str]) -> int:
-    return int(importlib.import_module(f"rucket_platform.{module}").main(arguments))
+    with escaping_output():
+        return int(importlib.import_module(f"rucket_platform.{module}").main(arguments))
 
 
 def _exec_harness(package: str, arguments: list[str]) -> None:

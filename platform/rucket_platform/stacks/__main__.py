@@ -57,6 +57,7 @@ from rucket_platform.stacks.workspace import (
 )
 from rucket_platform.substrates.local_substrate import LocalSubstrate
 from rucket_platform.substrates.substrate import NodeStatus
+from rucket_platform.terminal_text import unescaped
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.progress import Progress
 
@@ -213,7 +214,7 @@ class Commands:
             return 0
         # Use a wide layout in a pipe, because a table wrapped at 80 columns is hard to parse.
         width = None if sys.stdout.isatty() else _PIPE_WIDTH
-        console = Console(width=width)
+        console = Console(file=unescaped(sys.stdout), width=width)
         console.print(status_table(nodes))
         states = [node.status for node in nodes]
         for endpoint in check_endpoints(resources, LoadBalancers()):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rich.markup import escape
 from rich.table import Table
 
 from rucket_platform.clients.health import first_ready_endpoint
@@ -12,6 +13,7 @@ from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.invocation import command, program
 from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.status import format_size
+from rucket_platform.terminal_text import one_line
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -65,7 +67,7 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
                     f"{peer.lag_s:.1f} s",
                     _format_backlog(peer),
                     str(status.conflict_count),
-                    peer.reason,
+                    escape(one_line(peer.reason)),
                 )
     return table
 

@@ -23,6 +23,7 @@ from rucket_platform.provider.hosts.host_node import host_plan
 from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices, monitoring_plan
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus, Substrate
+from rucket_platform.terminal_text import one_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -142,7 +143,7 @@ def status_table(nodes: Iterable[NodeView]) -> Table:
             node.version,
             node.endpoint,
             "-" if node.used_bytes is None else format_size(node.used_bytes),
-            escape(node.failure or node.data_dir),
+            escape(one_line(node.failure or node.data_dir)),
         )
     return table
 

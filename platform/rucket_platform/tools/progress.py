@@ -9,7 +9,9 @@ from __future__ import annotations
 import threading
 import time
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TextIO, cast
+
+from rucket_platform.terminal_text import escape_controls, one_line, unescaped
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -25,11 +27,13 @@ class Progress:
 
     def __init__(self, console: Console, *, plain_period_s: float = _PLAIN_PERIOD_S) -> None:
         self._console = console
+        if console.is_terminal:
+            console.file = unescaped(cast("TextIO", console.file))
         self._plain_period_s = plain_period_s
 
     def log(self, line: str) -> None:
         """Print a line."""
-        self._console.print(line, markup=False, highlight=False, soft_wrap=True)
+        self._console.print(escape_controls(line), markup=False, highlight=False, soft_wrap=True)
 
     @contextmanager
     def step(self, title: str, *, typical_duration: str) -> Iterator[Callable[[str], None]]:
@@ -42,7 +46,7 @@ class Progress:
         detail = [""]
 
         def show(text: str) -> None:
-            detail[0] = text
+            detail[0] = one_line(text)
 
         def line() -> str:
             suffix = f", {detail[0]}" if detail[0] else ""

@@ -19,6 +19,7 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
+from rucket.cli.terminal_text import one_line
 
 _GIB: Final = 1024**3
 _MIB: Final = 1024**2
@@ -100,8 +101,8 @@ def problems(
 def _print_problem(problem: dict[str, Any]) -> None:
     label = problem["severity"] if problem["is_confirmed"] else "pending"
     since = f", since {format_timestamp(problem['since_ms'])}" if problem["since_ms"] else ""
-    typer.echo(f"{label.upper()}: {problem['summary']} ({problem['name']}{since})")
-    typer.echo(f"  {problem['description']}")
+    typer.echo(f"{label.upper()}: {one_line(problem['summary'])} ({problem['name']}{since})")
+    typer.echo(f"  {one_line(problem['description'])}")
     for number, step in enumerate(problem["runbook"]["steps"], 1):
         typer.echo(f"  {number}. {step}")
     typer.echo(f"  Manual: {problem['runbook']['manual']}\n")

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 import typer
 
 from rucket.cli.admin.target import DEFAULT_ENDPOINT, open_admin_client
+from rucket.cli.terminal_text import one_line
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 
@@ -137,7 +138,7 @@ def print_fields(fields: Mapping[str, str]) -> None:
     width = max(map(len, fields))
     for name, value in fields.items():
         if value:
-            typer.echo(f"{name:<{width}}  {value}")
+            typer.echo(f"{name:<{width}}  {one_line(value)}")
 
 
 def print_table(rows: Iterable[dict[str, Any]], columns: Mapping[str, Column]) -> None:
@@ -149,7 +150,7 @@ def print_table(rows: Iterable[dict[str, Any]], columns: Mapping[str, Column]) -
     lines = [list(columns)]
     for row in rows:
         found = (row.get(each) if isinstance(each, str) else each(row) for each in columns.values())
-        lines.append(["" if each is None else str(each) for each in found])
+        lines.append(["" if each is None else one_line(str(each)) for each in found])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         cells = (f"{cell:<{width}}" for cell, width in zip(line, widths, strict=True))

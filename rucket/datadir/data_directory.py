@@ -23,6 +23,7 @@
     state/scrub.json     the scrubber's position
     state/members.json   the cluster nodes found by discovery
     state/clock.json     the last time at which the clock was trusted
+    state/deletions.json  the log position up to which deletions have been repeated
     state/damage.json    a request to set aside corrupt metadata
     state/index-repair.json  the progress of an automatic index repair
     state/cursors/       the positions of log consumers
@@ -132,6 +133,7 @@ class DataDirectory:
         self.key_registry = posixpath.join(root, "keys", "encryption.json")
         self.scrub_cursor = posixpath.join(root, "state", "scrub.json")
         self.members = posixpath.join(root, "state", "members.json")
+        self.missed_deletions = posixpath.join(root, "state", "deletions.json")
         self.trusted_time = posixpath.join(root, "state", "clock.json")
         self.damage_report = posixpath.join(root, "state", "damage.json")
         self.index_repair = posixpath.join(root, "state", "index-repair.json")

@@ -90,6 +90,11 @@ def absent_replicas_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
     return RunFile(directory.absent_replicas, dict[str, int], {}, directory.disk)
 
 
+def missed_deletions_file(directory: DataDirectory) -> RunFile[int]:
+    """Returns the file with the log position up to which this node has repeated deletions."""
+    return RunFile(directory.missed_deletions, int, 0, directory.disk)
+
+
 def peer_health_file(directory: DataDirectory) -> RunFile[dict[str, Health]]:
     """Returns the file with the health of the other nodes, as derived from their heartbeats."""
     return RunFile(directory.peer_health, dict[str, Health], {}, directory.disk)

@@ -1,8 +1,9 @@
 """Deletes the garbage that the leader collected while this node could not be reached.
 
 The leader asks each node once to delete a garbage blob, and then commits `ForgetGarbage`. This job
-finds those commands in the log and repeats the deletions locally. After a restart it begins with
-the oldest record that the node has. Anything older is left to the orphans job.
+finds those commands in the log and repeats the deletions locally. After a restart it continues
+from a saved position, or with the oldest record that the node has. Anything older is left to the
+orphans job.
 
 A node with a full disk can neither store nor apply new records. It reads them from its peers
 instead, so it can free space without writing anything.
@@ -11,7 +12,7 @@ instead, so it can free space without writing anything.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket import removal
 from rucket.jobs.runner import Job, StepResult
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 INTERVAL_S: Final = 5.0
+SETTLED_S: Final = 60.0
+"""The age at which a position is saved. A power failure can undo more recent deletions."""
 
 _STEP_PAUSE_S_MAX: Final = 0.02
 """While records remain, the job pauses for as long as its step took, up to this limit."""
@@ -37,6 +40,18 @@ _STEP_SIZE_BYTES: Final = 1024 * 1024
 _logger = logging.getLogger(__name__)
 
 
+class Bookmark(Protocol):
+    """Stores a log position across restarts. All methods block, and ignore disk errors."""
+
+    def read(self) -> int:
+        """Returns the stored position, or 0."""
+        ...
+
+    def write(self, value: int) -> None:
+        """Stores a position."""
+        ...
+
+
 class MissedDeletions:
     """Follows the log on a cluster node and repeats the leader's garbage deletions locally.
 
@@ -44,6 +59,7 @@ class MissedDeletions:
         log: A dedicated reader of this node's log.
         peers: Returns the other nodes.
         is_current: Returns whether this node has recently passed a read barrier.
+        bookmark: Spares a restarted node one disk read for each deletion in the retained log.
     """
 
     def __init__(
@@ -52,12 +68,16 @@ class MissedDeletions:
         log: LogReader,
         peers: Callable[[], Sequence[BlobPeer]],
         is_current: Callable[[], bool],
+        bookmark: Bookmark | None = None,
     ) -> None:
         self._context = context
         self._log = log
         self._peers = peers
         self._is_current = is_current
+        self._bookmark = bookmark
         self._position = 0
+        self._is_resumed = False
+        self._unsettled: tuple[int, float] | None = None
 
     def job(self) -> Job:
         """Returns the background job that retries the blob deletions that this node missed."""
@@ -73,6 +93,7 @@ class MissedDeletions:
             applied, _ = applied_position(snapshot)
         entries = await tasks.run_blocking(self._read, applied)
         if not entries:
+            await self._save_position(applied)
             return StepResult(INTERVAL_S)
         permit = await tasks.run_blocking(removal.permit_collected, entries)
         parts = permit.by_device(context.blobs.device_of)
@@ -92,11 +113,26 @@ class MissedDeletions:
 
         await for_each_concurrently(tasks, parts, remove_from, len(parts))
         self._position = entries[-1].sequence_number
+        await self._save_position(applied)
         pause_s = min(context.clock.monotonic_s() - started_s, _STEP_PAUSE_S_MAX)
         return StepResult(INTERVAL_S if self._position == applied else pause_s, len(entries))
 
+    async def _save_position(self, applied: int) -> None:
+        if self._bookmark is None:
+            return
+        now_s = self._context.clock.monotonic_s()
+        if self._unsettled is not None:
+            position, reached_s = self._unsettled
+            if now_s - reached_s < SETTLED_S:
+                return
+            await self._context.tasks.run_blocking(self._bookmark.write, position)
+        self._unsettled = min(self._position, applied), now_s
+
     def _read(self, applied: int) -> Sequence[LogEntry]:
         """Reads the next committed records, if any are available. This call blocks."""
+        if self._bookmark is not None and not self._is_resumed:
+            saved, self._is_resumed = self._bookmark.read(), True
+            self._position = saved if 0 <= saved <= applied else 0  # The log may be another one.
         while self._position < applied:
             try:
                 return self._log.read(self._position, applied, _STEP_SIZE_BYTES)

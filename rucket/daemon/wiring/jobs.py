@@ -38,6 +38,7 @@ from rucket.daemon.wiring.storage_jobs import (
     build_rotation,
     build_scrubber,
 )
+from rucket.datadir.run_files import missed_deletions_file
 from rucket.devices.node_devices import DeviceWatch
 from rucket.jobs.compaction import close_removed_segments
 from rucket.jobs.garbage import orphans_job
@@ -214,7 +215,13 @@ def _cluster_jobs(
             widening=widening,
             governor=governor,
         ).job(),
-        MissedDeletions(context, resources.open_log(), lambda: members.peers, freshness).job(),
+        MissedDeletions(
+            context,
+            resources.open_log(),
+            lambda: members.peers,
+            freshness,
+            missed_deletions_file(resources.directory),
+        ).job(),
     ]
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from rucket.cluster.gc_watermark import NO_READERS, cluster_watermark, node_watermark
 from rucket.cluster.members import Members
-from rucket.jobs.missed_deletions import MissedDeletions
+from rucket.jobs.missed_deletions import SETTLED_S, MissedDeletions
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode
@@ -166,3 +166,32 @@ def test_a_node_repeats_the_deletions_in_the_log(*, is_current: bool) -> None:
 
     assert set(world.blobs.finished) == ({later, alive} if is_current else {alive})
     assert len(world.commits.commands) == command_count
+
+
+def test_a_restarted_node_repeats_only_the_deletions_of_its_last_minutes():
+    world, saved, read_after = World(), [0], []
+    bookmark = SimpleNamespace(read=lambda: saved[-1], write=saved.append)
+
+    def read(after, applied, _size_bytes):
+        read_after.append(after)
+        command = encode_command(DeleteObject(an_id(4), 1, "key"))
+        return [LogEntry(number + 1, 0, command) for number in range(after, applied)]
+
+    def start():
+        log = SimpleNamespace(read=read)
+        job = MissedDeletions(world.gateway, log, tuple, lambda: True, bookmark)
+        world.run(job.step())
+        return job
+
+    job = start()
+    (first,) = read_after
+    world.gateway.clock.now_ms += round(SETTLED_S * 1000)
+    world.make_bucket("second")
+    world.run(job.step())
+    settled = read_after[-1]
+    start()
+    assert first == 0 < settled == read_after[-1]
+
+    saved.append(1_000_000)  # The log has been replaced by a shorter one.
+    start()
+    assert read_after[-1] == 0

@@ -12,6 +12,7 @@ from typing_extensions import override
 
 from rucket.cli.terminal_text import unescaped
 from rucket.console.formatting import format_bytes
+from rucket.migration.objects.losses import ACCEPT_LOSSES
 from rucket.migration.objects.report import Observer
 
 if TYPE_CHECKING:
@@ -185,6 +186,9 @@ def _conclusion(reports: Sequence[BucketReport], options: Options) -> str:
     if not any(each.error or each.failed for each in reports):
         return "The buckets reject other writers until you run a last pass with --finish."
     advice = "The import is not finished. Fix the problems, and run the command again."
-    if options.finishes and any(each.failed_permanently for each in reports):
+    if any(ACCEPT_LOSSES in each.reason for report in reports for each in report.problems):
+        # Do not suggest that the operator finishes without versions that could be copied.
+        advice += f" With {ACCEPT_LOSSES}, it copies the versions that would lose a property."
+    elif options.finishes and any(each.failed_permanently for each in reports):
         advice += " With --accept-missing, it finishes without the versions that cannot be copied."
     return advice

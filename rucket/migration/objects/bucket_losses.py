@@ -91,9 +91,11 @@ def _is_used(setting: _Setting, document: bytes | None) -> bool:
 
 async def _read(connection: S3Connection, bucket: str, name: str) -> bytes | None:
     """Returns empty bytes if the bucket has no such setting, and None if that is unknown."""
+    # A store that does not know the subresource may list the bucket instead, which can be slow.
+    query = {name: "", "max-keys": "0"}
 
     async def attempt() -> bytes:
-        with closing(await connection.open("GET", bucket, {name: ""})) as response:
+        with closing(await connection.open("GET", bucket, query)) as response:
             return (await connection.collect(response)).body
 
     try:
@@ -102,5 +104,4 @@ async def _read(connection: S3Connection, bucket: str, name: str) -> bytes | Non
         return None if error.status == HTTPStatus.FORBIDDEN else b""
     except TransientError:
         return None
-    # A store that does not know the subresource may list the bucket instead.
     return b"" if _LISTING.search(body) else body

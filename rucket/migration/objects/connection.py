@@ -161,10 +161,13 @@ class S3Connection:
             return await self._send(method, path, query, headers, body, key)
         except (CredentialsError, RejectedError) as error:
             # A response to HEAD has no error code.
-            may_be_expired = isinstance(error, CredentialsError) or (
-                method == "HEAD" and error.status == HTTPStatus.BAD_REQUEST
+            is_certain = isinstance(error, CredentialsError)
+            is_possible = is_certain or (
+                isinstance(error, RejectedError)
+                and (method, error.status) == ("HEAD", HTTPStatus.BAD_REQUEST)
             )
-            if not (may_be_expired and isinstance(body, bytes) and await self.renewal.replace(key)):
+            can_repeat = is_possible and isinstance(body, bytes)
+            if not (can_repeat and await self.renewal.replace(key, is_certain=is_certain)):
                 raise
         return await self._send(method, path, query, headers, body, await self.renewal.current())
 

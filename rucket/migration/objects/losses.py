@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.target import TargetBucket
     from rucket.model.imports import StoredVersion, UpdateVersion
 
+ACCEPT_LOSSES: Final = "--accept-losses"
 _ACL_SAMPLE_INTERVAL: Final = 100
 _UNANSWERED_MAX: Final = 20
 _HEADER_NAMES_MAX: Final = 20
@@ -189,7 +190,7 @@ class LossChecks:
 
     def _require_consent(self, problem: str, warning: str, losses: list[str]) -> None:
         if not self._options.accepts_losses:
-            raise UncopyableError(f"{problem}. To copy it anyway, pass --accept-losses")
+            raise UncopyableError(f"{problem}. To copy it anyway, pass {ACCEPT_LOSSES}")
         losses.append(warning)
 
     def _unknown_lock_headers(self, headers: Mapping[str, str]) -> set[str]:

@@ -38,6 +38,7 @@ class Renewal:
         self._tasks = tasks
         self._clock = clock
         self._lock = Slots(tasks, 1)
+        self._guess_s = clock.monotonic_s()
         self._due_s = clock.monotonic_s() + POLL_INTERVAL_S
 
     async def current(self) -> SigningCredentials:
@@ -50,10 +51,17 @@ class Renewal:
                     self._credentials = await self._tasks.run_blocking(self._fetch, False)  # noqa: FBT003
         return self._credentials
 
-    async def replace(self, rejected: SigningCredentials) -> bool:
-        """Returns whether other credentials than the rejected ones are available."""
+    async def replace(self, rejected: SigningCredentials, *, is_certain: bool) -> bool:
+        """Returns whether other credentials than the rejected ones are available.
+
+        Args:
+            is_certain: Whether the error concerns the credentials. Other errors can occur for
+                every object, so they cause at most one renewal per interval.
+        """
         async with self._lock:
-            if _is_same_key(self._credentials, rejected):
+            now_s = self._clock.monotonic_s()
+            if _is_same_key(self._credentials, rejected) and (is_certain or now_s >= self._guess_s):
+                self._guess_s = now_s + POLL_INTERVAL_S
                 try:
                     self._credentials = await self._tasks.run_blocking(self._fetch, True)  # noqa: FBT003
                 except ConfigurationError as error:

@@ -139,6 +139,17 @@ async def test_an_expired_key_is_replaced_from_the_rewritten_file(aws, connect, 
     assert aws.keys == ["first", "second"]
 
 
+async def test_errors_without_a_code_do_not_each_start_a_session(aws, connect, monkeypatch):
+    monkeypatch.setattr(renewal, "POLL_INTERVAL_S", 3600)
+    aws.expired |= {f"session-{number}" for number in range(9)}
+    source = connect(role_arn=_ROLE)
+    for _ in range(3):
+        with pytest.raises(RejectedError):
+            await source.call("HEAD", "bucket/key", {})
+
+    assert len(aws.sessions) == 2
+
+
 async def test_an_expired_key_without_a_successor_names_the_profile(aws, connect):
     aws.expired.add("first")
     with pytest.raises(CredentialsError, match=r"ExpiredToken\. Check the AWS profile old"):

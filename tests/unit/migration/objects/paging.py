@@ -56,7 +56,7 @@ def page_of(listed, query, size, faults):
         if faults.skips_folder and "/" in key:
             rest = [each for each in rest if not each.key.startswith(key.rpartition("/")[0] + "/")]
     page, fields = rest[:size], {"IsTruncated": len(rest) > size}
-    if len(rest) > size:
+    if len(rest) > size > 0:
         last = page.pop() if faults.drops_last and size > 1 else page[-1]
         if "versions" not in query:
             fields["NextContinuationToken"] = listed.index(last) + 1

@@ -4,6 +4,8 @@ import hashlib
 
 import pytest
 
+from rucket.cli.import_output import print_reports
+from rucket.migration.objects.report import Options
 from rucket.migration.objects.target import TargetBucket
 from tests.unit.migration.objects.stores import error, xml
 
@@ -61,6 +63,14 @@ async def test_a_serious_loss_stops_the_version_until_it_is_accepted(stores, nam
     assert (report.failed, report.finished) == (0, True)
     assert any(name.lower() in each.lower() for each in report.warnings)
     assert await stores.history() == stores.source.history()
+
+
+async def test_the_advice_is_to_accept_a_loss_and_not_to_omit_the_version(stores, capsys):
+    stores.source.put("key", **_LOSSES["SSE-KMS"][1])
+    print_reports([await stores.run(finishes=True)], Options(finishes=True), 1)
+
+    advice = capsys.readouterr().out
+    assert ("--accept-losses" in advice, "--accept-missing" in advice) == (True, False)
 
 
 @pytest.mark.parametrize("name", ["event hold", "annotations"])

@@ -8,7 +8,7 @@ import json
 
 from msgspec.structs import replace
 
-from rucket.model.imports import RemoveVersion, UpdateVersion
+from rucket.model.imports import ADDITIONS, RemoveVersion, UpdateVersion
 from rucket.ports.index import Table
 from rucket.ports.transport import ConnectionLostError
 from tests.simulation.geo.writers import new_client
@@ -53,6 +53,23 @@ class Importer:
             await self._tasks.sleep(self._random.random() * 2)
         _expect((await self._control("finish"))["phase"], "finished")
         _expect((await self._send("POST", "x-rucket-import=", control_body("begin"))).status, 409)
+        await self._add_missing()
+
+    async def _add_missing(self):
+        """After the import, a version is added only if it leaves the current version in place."""
+        self._pass_id, query = ADDITIONS, f"x-rucket-import-changes=&pass={ADDITIONS}"
+        name = "added" if self._is_versioned else "null"
+        for key in "abcd":
+            exists = any(each == key for each, _ in self._source)
+            is_older = self._is_versioned and self._random.random() < 0.5
+            order = DATE_MS << 16 if is_older else self._order + 1000
+            new = version(key, name, self._random.randbytes(200), order=order)
+            is_added = is_older or not exists
+            sent = await self._upload(*new) if is_added and self._random.random() < 0.3 else new
+            (result,) = json.loads((await self._send("POST", query, changes_body(sent))).body)
+            _expect(result.get("code"), None if is_added else "PreconditionFailed")
+            if is_added:
+                self._source[key, name] = new
 
     async def check(self, gateways):
         versions = sorted(self._source.values(), key=lambda each: (each[0].key, -each[0].order))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from rucket.migration.destination import Destination
 
-_IAM_LISTINGS: Final = (
+_IAM_LISTINGS: Final[tuple[tuple[str, str, str, dict[str, str], str], ...]] = (
     ("user", "ListUsers", "UserName", {}, "mc admin user rm ALIAS {}"),
     ("group", "ListGroups", "GroupName", {}, "mc admin group rm ALIAS {}"),
     ("policy", "ListPolicies", "PolicyName", {"Scope": "Local"}, "mc admin policy rm ALIAS {}"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -36,6 +37,9 @@ T = TypeVar("T")
 DEFAULT_REGION: Final = "us-east-1"
 _TIMEOUT_S: Final = 60.0
 _CONNECTING_THREADS: Final = 8
+_COLLECTOR_THRESHOLD: Final = 50_000
+"""Exceeds the objects of a page. Collecting during each page would slow listings by a third."""
+
 _SOURCE_KEY: Final = "RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY"
 
 SourceUrlArgument = Annotated[str, typer.Argument(metavar="URL", help="S3 endpoint of the source.")]
@@ -120,6 +124,8 @@ def with_rucket(
 
     async def run() -> T:
         with ExitStack() as stack:
+            stack.callback(gc.set_threshold, *gc.get_threshold())
+            gc.set_threshold(_COLLECTOR_THRESHOLD)
             target = _open(stack, admin.url, admin.credentials, admin.tls_context)
             target.credentials_hint = "Check RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
             target.tls_hint = "Check the URL, and set SSL_CERT_FILE to a private CA's certificate"

@@ -185,7 +185,7 @@ def test_a_restarted_node_repeats_only_the_deletions_of_its_last_minutes():
 
     job = start()
     (first,) = read_after
-    world.gateway.clock.now_ms += round(SETTLED_S * 1000)
+    world.run(world.gateway.tasks.sleep(SETTLED_S + 1))
     world.make_bucket("second")
     world.run(job.step())
     settled = read_after[-1]

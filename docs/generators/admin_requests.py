@@ -74,7 +74,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Returns a bucket's `size_bytes`, `object_count`, counts of noncurrent versions "
                 "and uploads, and whether it has `versioning`, `object_lock` or a `public` policy "
-                "or ACL. `acls` is `enabled`, `disabled` or `ignored`. If `public_acls_apply` is "
+                "or ACL. `importing` is true while an import blocks writes. "
+                "`acls` is `enabled`, `disabled` or `ignored`. If `public_acls_apply` is "
                 "true, individual objects can be public even if the bucket is not. "
                 "A field is null if you lack the S3 permission to read that information. The "
                 "`quota` of another account's bucket is always null."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -65,11 +65,13 @@ class UserAccess:
     Attributes:
         denied: The actions that were checked and are not allowed.
         is_truncated: Whether more buckets may have locations.
+        is_importing: Whether an import blocks writes to the current bucket.
     """
 
     denied: frozenset[str] = frozenset()
     locations: tuple[Location, ...] = ()
     is_truncated: bool = False
+    is_importing: bool = False
 
     @property
     def has_whole_bucket(self) -> bool:
@@ -86,12 +88,25 @@ class UserAccess:
 
 
 async def load_access(
-    api: Api, actions: Iterable[str] = (), bucket: str = "", *, all_buckets: bool = False
+    api: Api,
+    actions: Iterable[str] = (),
+    bucket: str = "",
+    *,
+    all_buckets: bool = False,
+    folder: str | None = None,
 ) -> UserAccess:
-    """Checks `actions`, and finds the user's locations in one bucket or in all buckets."""
+    """Checks `actions`, and finds the user's locations in one bucket or in all buckets.
+
+    Args:
+        folder: Limits the check of object actions to this folder of the bucket.
+    """
     checked = {*actions, *(_BUCKET_ACTIONS if bucket else ["s3:CreateBucket"])} - {""}
     result = await api.sts(
-        "GetCallerAccess", ActionNames=sorted(checked), Bucket=bucket, AllBuckets=all_buckets
+        "GetCallerAccess",
+        ActionNames=sorted(checked),
+        Bucket=bucket,
+        Folder="" if folder is None else quote(f"/{folder}"),
+        AllBuckets=all_buckets,
     )
     allowed = {each.text for each in result.iterfind("AllowedActions/member")}
     locations = tuple(
@@ -104,4 +119,6 @@ async def load_access(
         for each in result.iterfind("Locations/member")
     )
     is_truncated = result.findtext("IsTruncated") == "true"
-    return UserAccess(frozenset(checked - allowed), locations, is_truncated)
+    is_importing = result.findtext("IsImporting") == "true"
+    denied = checked - allowed | set(OBJECT_CHANGES if is_importing else ())
+    return UserAccess(frozenset(denied), locations, is_truncated, is_importing)

@@ -143,8 +143,12 @@ async def _load_access(page: Page) -> None:
     """Finds out what a whole page should offer. If that fails, the page offers everything."""
     if page.request.method == "GET" and not page.is_htmx and not _is_script(page):
         actions = (item.action for item in page.site.navigation)
+        bucket, folder = page.params.get("bucket", ""), None
+        if page.request.scope["path"].endswith(("/objects", "/objects/details")):
+            path = page.query.get("key") or page.query.get("prefix", "")
+            folder = path[: path.rfind("/") + 1]
         with suppress(ApiError):
-            page.access = await load_access(page.api, actions, page.params.get("bucket", ""))
+            page.access = await load_access(page.api, actions, bucket, folder=folder)
 
 
 def _ask(page: Page, confirmation: Confirmation) -> Response:

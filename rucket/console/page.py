@@ -130,7 +130,7 @@ class Page:
         return group_items(items, is_operator=self.user.is_operator)
 
     def may(self, action: str) -> bool:
-        """Returns whether to offer an action. S3 actions refer to any part of the bucket."""
+        """Returns whether to offer an action. Object actions refer to the folder, if any."""
         return action not in self.access.denied
 
     @property

@@ -1,4 +1,4 @@
-"""Reads the quotas of all buckets, for metrics."""
+"""Reads the quotas and the imports of all buckets, for metrics."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
+from rucket.model.imports import IMPORT, is_importing
 from rucket.model.quotas import QUOTA
 from rucket.observe.quota_metrics import QuotaReading
 from rucket.state.bucket_scan import buckets_with
@@ -29,11 +30,19 @@ class QuotaReader:
 
     def __call__(self) -> list[QuotaReading]:
         """Returns every limit that is set. The cost is proportional to the number of buckets."""
-        if self._index is None:
-            self._index = SqliteIndexReader(self._path)
-        with self._index.snapshot() as snapshot:
+        with self._opened().snapshot() as snapshot:
             buckets = buckets_with(snapshot, QUOTA)
             return [reading for bucket in buckets for reading in _readings(snapshot, bucket)]
+
+    def importing_buckets(self) -> list[str]:
+        """Returns the names of the buckets that an import blocks."""
+        with self._opened().snapshot() as snapshot:
+            return [each.name for each in buckets_with(snapshot, IMPORT) if is_importing(each)]
+
+    def _opened(self) -> SqliteIndexReader:
+        if self._index is None:
+            self._index = SqliteIndexReader(self._path)
+        return self._index
 
 
 def _readings(snapshot: Snapshot, bucket: BucketInfo) -> list[QuotaReading]:

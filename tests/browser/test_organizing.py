@@ -1,7 +1,12 @@
 """Renaming, moving, deleting and restoring objects and folders."""
 
+import json
+import zipfile
+
 import pytest
 from playwright.sync_api import expect
+
+from tests.console.people import allow
 
 _KEYS = ["docs/a", "docs/b", "logs/c", "note", "taken"]
 
@@ -85,3 +90,51 @@ def test_a_selection_with_folders_is_counted_deleted_and_undeleted(
 
     assert tab.url.endswith("deleted=1")
     assert keys() == ["logs/c", "logs/later", "note"]
+
+
+def test_a_move_asks_before_it_publishes_and_suggests_its_destination(tab, s3, bucket, keys):
+    public = allow("s3:GetObject", f"arn:aws:s3:::{bucket}/logs/*") | {"Principal": "*"}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [public]}))
+    dialog, question = tab.locator("#selection-dialog"), tab.locator("#confirm")
+    tab.get_by_label("Select note").check()
+    _click(tab, "Move")
+    expect(tab.locator("#folder-options option")).to_have_text(["docs/", "logs/"])
+    tab.get_by_label("Destination folder").fill("logs/")
+
+    for answer, expected in (("Cancel", "note"), ("Move and make public", "logs/note")):
+        _click(dialog, "Move")
+        expect(question).to_contain_text("Make 1 object public?")
+        _click(question, answer)
+        expect(dialog).to_contain_text("Checked 1" if answer == "Cancel" else "Moved 1")
+        assert expected in keys()
+
+
+def test_a_rename_asks_before_it_splits_a_folder(tab, s3, bucket, keys):
+    s3.put_object(Bucket=bucket, Key="logs/b")
+    dialog, question = tab.locator("#selection-dialog"), tab.locator("#confirm")
+    tab.get_by_label("Actions for the folder docs").click()
+    _click(tab, "Rename")
+    tab.get_by_label("New name").fill("logs")
+    _click(dialog, "Rename")
+    expect(question).to_contain_text("Rename only 1 of 2 objects?")
+    _click(question, "Cancel")
+
+    expect(dialog).to_contain_text("docs/b: The destination already has")
+    assert keys()[:2] == ["docs/a", "docs/b"]
+
+
+@pytest.mark.usefixtures("keys")
+def test_a_selection_is_downloaded_and_a_rename_keeps_the_extension(tab, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="note.txt")
+    tab.reload()
+    tab.get_by_label("Select note", exact=True).check()
+    tab.get_by_label("Select the folder docs").check()
+    with tab.expect_download() as download:
+        _click(tab, "Download selected")
+    with zipfile.ZipFile(download.value.path()) as archive:
+        assert archive.namelist() == ["docs/a", "docs/b", "note"]
+
+    tab.get_by_label("Actions for note.txt").click()
+    _click(tab, "Rename")
+    tab.keyboard.type("memo")
+    expect(tab.get_by_label("New name")).to_have_value("memo.txt")

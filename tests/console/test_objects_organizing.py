@@ -1,11 +1,13 @@
 """Paging, sorting, moving and deleting in the object listing."""
 
 import html
+import json
 import re
 
 import pytest
 
 from tests.console.client import text_of
+from tests.console.people import allow
 from tests.unit.wire.s3.extensions.requests import AWKWARD_KEYS
 
 
@@ -125,3 +127,18 @@ def test_a_folder_above_the_limit_is_not_partly_sorted(console, s3, bucket, base
 
     assert _rows(page)[0] == "0000"
     assert "more than 5,000 entries" in text_of(page)
+
+
+@pytest.mark.parametrize("action", ["move", "copy"])
+def test_a_transfer_without_a_preview_asks_before_it_publishes(console, s3, bucket, base, action):
+    public = allow("s3:GetObject", f"arn:aws:s3:::{bucket}/www/*") | {"Principal": "*"}
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [public]}))
+    s3.put_object(Bucket=bucket, Key="secret")
+    s3.put_object(Bucket=bucket, Key="www/old/page")
+    transfer = {"action": action, "bucket": bucket, "destination": "www"}
+
+    asked = console.post(f"{base}/selection", json=transfer | {"keys": ["secret"]})
+
+    assert (asked.status_code, asked.json()["title"]) == (409, "Make objects public?")
+    assert _apply(console, base, **transfer, keys=["www/old/page"]) == []
+    assert _keys(s3, bucket) - {"www/old/page"} == {"secret", "www/page"}

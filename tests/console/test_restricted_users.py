@@ -113,3 +113,27 @@ def test_a_permission_for_a_single_key_is_offered(sign_in, iam, s3, bucket):
     user = sign_in(*new_user(iam, allow("s3:*", f"arn:aws:s3:::{bucket}/a")))
 
     assert "Delete" in _buttons(user.get(f"/buckets/{bucket}/objects/details?key=a"))
+
+
+def test_a_read_only_folder_offers_no_changes(sign_in, iam, s3, bucket):
+    arn = f"arn:aws:s3:::{bucket}"
+    reading = allow(["s3:ListBucket", "s3:GetObject"], [arn, f"{arn}/*"])
+    user = sign_in(*new_user(iam, reading, allow("s3:*", f"{arn}/own/*")))
+    for folder, expected in (("own/", 3), ("own/deep/", 3), ("shared/", 0)):
+        s3.put_object(Bucket=bucket, Key=f"{folder}note")
+        page = user.get(f"/buckets/{bucket}/objects", params={"prefix": folder}).text
+        offers = ('data-pick="pick-files"', 'data-act="move"', "Delete selected")
+        assert sum(each in page for each in offers) == expected, folder
+
+
+def test_a_preview_predicts_the_refusal_of_a_tagged_object(sign_in, iam, s3, bucket):
+    actions = ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject"]
+    user = sign_in(*new_user(iam, allow(actions, f"arn:aws:s3:::{bucket}*")))
+    s3.put_object(Bucket=bucket, Key="docs/plain")
+    s3.put_object(Bucket=bucket, Key="docs/tagged", Tagging="a=b")
+    rename = {"action": "rename", "folders": ["docs/"], "name": "new", "is_preview": True}
+
+    step = user.post(f"/buckets/{bucket}/objects/selection", json=rename).json()
+
+    assert (step["done_count"], [each["key"] for each in step["failures"]]) == (1, ["docs/tagged"])
+    assert s3.list_objects_v2(Bucket=bucket, Prefix="docs/")["KeyCount"] == 2

@@ -13,6 +13,7 @@ from rucket.datadir.open_role_reader import OpenRoleReader
 from rucket.datadir.quota_reader import QuotaReader
 from rucket.datadir.usage_counter import UsageCounter
 from rucket.observe.health_metrics import SpeedMetrics
+from rucket.observe.import_metrics import ImportMetrics
 from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import StoredMetrics
 from rucket.observe.quota_metrics import QuotaMetrics
@@ -45,7 +46,8 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
         RedundancyMetrics(len(settings.storage.devices) if should_warn else 0),
         RoleMetrics(OpenRoleReader(str(data_dir))),
         StoredMetrics(UsageCounter(str(data_dir))),
-        QuotaMetrics(QuotaReader(str(data_dir))),
+        QuotaMetrics(buckets := QuotaReader(str(data_dir))),
+        ImportMetrics(buckets.importing_buckets),
     ]
 
 

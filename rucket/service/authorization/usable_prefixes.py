@@ -48,6 +48,7 @@ class BucketReach:
     def __init__(self, access: Access, bucket: BucketInfo) -> None:
         self._access = access
         self._bucket = bucket
+        self._folder_samples: dict[str, list[str]] = {}
         keys = dict.fromkeys(self._find_samples())
         self._samples = list(islice((key for key in keys if _WILDCARD in key), SAMPLES_MAX))
         self._exact_keys = list(islice((key for key in keys if _WILDCARD not in key), SAMPLES_MAX))
@@ -60,6 +61,24 @@ class BucketReach:
         if action in LISTING_ACTIONS:
             return any(self._allows_listing(_prefix_of(key), action) for key in self._samples)
         return decide(replace(self._access, action=action, key=None), self._bucket).is_allowed
+
+    def allows_in_folder(self, action: str, folder: str) -> bool:
+        """Like `allows_somewhere`, but an object action must be allowed below `folder`.
+
+        An upload must be allowed in the folder itself, and not only in a subfolder.
+        """
+        if action not in OBJECT_ACTIONS:
+            return self.allows_somewhere(action)
+        if folder not in self._folder_samples:
+            keys = dict.fromkeys(
+                key for key in self._find_samples(folder) if key.startswith(folder)
+            )
+            self._folder_samples[folder] = list(islice(keys, 2 * SAMPLES_MAX))
+        return any(
+            self._allows_on_key(action, key)
+            for key in self._folder_samples[folder]
+            if action != "s3:PutObject" or "/" not in key.removeprefix(folder)
+        )
 
     def prefixes(self) -> list[UsablePrefix]:
         """Returns the outermost prefixes in which the requester can work, in order."""
@@ -95,9 +114,9 @@ class BucketReach:
         access = replace(self._access, action=action, key=None).with_values(values)
         return decide(access, self._bucket).is_allowed
 
-    def _find_samples(self) -> Iterator[str]:
+    def _find_samples(self, folder: str = "") -> Iterator[str]:
         """Yields a key for each pattern that allows access, or that is exempt from a denial."""
-        yield _WILDCARD
+        yield folder + _WILDCARD
         access, find = self._access, lookup(self._access.known)
         arn = BUCKET_ARN_PREFIX + self._bucket.name
         for base, statement in relevant_statements(access, arn, self._bucket):
@@ -111,7 +130,7 @@ class BucketReach:
                 if base.startswith(each.prefix) or each.prefix.startswith(base)
             ]
             for resource in resources if is_deny == statement.excludes_resources else ():
-                example = resource.example(base, _WILDCARD, find)
+                example = resource.example(base + folder, _WILDCARD, find)
                 if example is not None and example != base:
                     yield example.removeprefix(base)
             for condition in statement.conditions if resources else ():

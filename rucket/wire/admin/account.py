@@ -13,6 +13,7 @@ from starlette.routing import Route
 
 from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.hlc import physical_ms_of
+from rucket.model.imports import is_importing
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.records import BucketStatistics
 from rucket.model.storage_classes import CLASSES_BY_COLDNESS, STORAGE_CLASSES
@@ -99,7 +100,11 @@ class AccountApi:
             counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
             quota = quota_view(snapshot, bucket) if is_own_bucket(request, bucket) else None
         fields_by_action: dict[str, dict[str, object]] = {
-            "s3:ListBucket": {"object_count": counts.object_count, "size_bytes": counts.size_bytes},
+            "s3:ListBucket": {
+                "object_count": counts.object_count,
+                "size_bytes": counts.size_bytes,
+                "importing": is_importing(bucket),
+            },
             "s3:ListBucketVersions": {
                 "noncurrent_count": counts.noncurrent_count,
                 "noncurrent_size_bytes": counts.noncurrent_size_bytes,

@@ -7,11 +7,12 @@ part of the admin API, which ``server.admin_networks`` usually closes to restric
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from msgspec.structs import replace
 
 from rucket.model.errors import AccessDenied, ValidationError
+from rucket.model.imports import is_importing
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.actions import ACTIONS, is_admin_action
 from rucket.policy.policy_conditions import lookup
@@ -65,7 +66,14 @@ async def _get_caller_access(call: Call) -> Value:
             for usable in BucketReach(access, each).prefixes()
         ]
         await call.context.tasks.sleep(0)
-    return {"AllowedActions": allowed, "Locations": locations, "IsTruncated": is_truncated}
+    result: dict[str, Value] = {
+        "AllowedActions": allowed,
+        "Locations": locations,
+        "IsTruncated": is_truncated,
+    }
+    if bucket is not None and locations and is_importing(bucket):
+        result["IsImporting"] = True
+    return result
 
 
 def _find(call: Call, name: str) -> BucketInfo | None:
@@ -97,6 +105,8 @@ def _is_allowed(call: Call, access: Access, reach: BucketReach | None) -> bool:
         raise ValidationError(
             f"ActionNames accepts only S3 actions, admin actions and {', '.join(_IAM_LISTINGS)}."
         )
+    if reach is not None and (folder := call.text("Folder", "")):
+        return reach.allows_in_folder(access.action, unquote(folder).removeprefix("/"))
     return reach is not None and reach.allows_somewhere(access.action)
 
 
@@ -125,5 +135,5 @@ def _may_create_some_bucket(access: Access) -> bool:
 
 
 OPERATIONS: Final = {
-    "GetCallerAccess": Operation(_get_caller_access, "ActionNames Bucket AllBuckets", STS)
+    "GetCallerAccess": Operation(_get_caller_access, "ActionNames Bucket Folder AllBuckets", STS)
 }

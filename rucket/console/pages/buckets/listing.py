@@ -27,6 +27,7 @@ _UNKNOWN: Final = dict.fromkeys(
         "versioning",
         "object_lock",
         "public",
+        "importing",
     )
 )
 

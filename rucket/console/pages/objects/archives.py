@@ -1,4 +1,4 @@
-"""Streams a folder as a ZIP archive.
+"""Streams a folder, or selected items of a folder, as a ZIP archive.
 
 The central directory is written last, so a failed download never looks like a valid archive. That
 directory is held in memory, which is why the number of objects is limited and charged to the memory
@@ -23,6 +23,7 @@ from rucket.console.formatting import to_datetime
 from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of, name_of
+from rucket.console.pages.objects.paging import PAGE_SIZE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 
     from rucket.console.in_process import Stream
     from rucket.console.page import Page
+    from rucket.console.pages.objects.listings import Entry
 
 OBJECTS_MAX: Final = 100_000
 _NAME_CHARACTERS_MAX: Final = 16 * 1024**2
@@ -86,23 +88,62 @@ def _may_skip(page: Page) -> bool:
     return page.query.get("skip") == "1"
 
 
+def _selection(page: Page, location: ObjectLocation) -> tuple[list[str], list[str]]:
+    """Returns the prefixes and the keys to download. Without names, that is the whole folder."""
+    paths = [location.prefix + name for name in dict.fromkeys(page.query.getlist("name")) if name]
+    if len(paths) > PAGE_SIZE:
+        raise FormError(f"Select 1 to {PAGE_SIZE} objects or folders.")
+    keys = [path for path in paths if not path.endswith("/")]
+    return [path for path in paths if path.endswith("/")] if paths else [location.prefix], keys
+
+
+async def _entries(page: Page, location: ObjectLocation) -> AsyncIterator[Entry]:
+    prefixes, keys = _selection(page, location)
+    for prefix in prefixes:
+        token = None
+        while True:
+            listing = await list_objects(page, prefix, 1000, after=token)
+            for entry in listing.entries:
+                yield entry
+            if (token := listing.next_query.get("after")) is None:
+                break
+    for key in keys:
+        for entry in (await list_objects(page, key, 1, delimiter="/")).entries:
+            if entry.key == key:
+                yield entry
+
+
 async def _survey(page: Page, location: ObjectLocation) -> tuple[int, int, list[tuple[str, str]]]:
     """Counts all objects and the unreadable objects, and gives the reasons for the first few.
 
     Once a download has started, the browser can no longer show why it fails.
     """
-    count, unreadable_count, token = 0, 0, None
+    count = unreadable_count = 0
     examples: list[tuple[str, str]] = []
-    while True:
-        query = {"x-rucket-usage": "unreadable", "prefix": location.prefix, "token": token}
-        step = (await page.api.s3("GET", location.bucket, query=query)).json
-        count, token = count + step["object_count"], step["next_token"]
-        unreadable_count += step.get("unreadable_count", 0)  # An older region omits these fields.
-        examples += [(each["key"], _REFUSALS[each["code"]]) for each in step.get("unreadable", ())]
-        if count > OBJECTS_MAX:
-            raise _too_large()
-        if token is None:
-            break
+    prefixes, keys = _selection(page, location)
+    for prefix in prefixes:
+        token = None
+        while True:
+            query = {"x-rucket-usage": "unreadable", "prefix": prefix, "token": token}
+            step = (await page.api.s3("GET", location.bucket, query=query)).json
+            count, token = count + step["object_count"], step["next_token"]
+            unreadable_count += step.get("unreadable_count", 0)  # An older region omits the field.
+            examples += [(it["key"], _REFUSALS[it["code"]]) for it in step.get("unreadable", ())]
+            if count + len(keys) > OBJECTS_MAX:
+                raise _too_large()
+            if token is None:
+                break
+    for key in keys:
+        try:
+            await (await page.api.open("GET", location.bucket, key)).close()
+        except ApiError as error:
+            if error.code == "NoSuchKey":
+                continue
+            if error.code not in _REFUSALS:
+                raise
+            unreadable_count += 1
+            examples.append((key, _REFUSALS[error.code]))
+        count += 1
     if not count:
         raise FormError("This folder has no objects, so there is nothing to download.")
     return count, unreadable_count, examples[:_EXAMPLES_MAX]
@@ -134,38 +175,33 @@ async def _body(
 async def _members(
     page: Page, location: ObjectLocation, ended: asyncio.Event
 ) -> AsyncIterator[AsyncMemberFile]:
-    names, token, count = ArchivePaths(), None, 0
+    names, count = ArchivePaths(), 0
     start = len(folder_of(location.prefix))
     skipped = bytearray()
-    while True:
-        listing = await list_objects(page, location.prefix, 1000, after=token)
-        for entry in listing.entries:
-            # The archive's thread outlives a cancelled download. Nothing would close a stream that
-            # it opened afterwards.
-            if ended.is_set():
-                return
-            count += 1
-            if count > OBJECTS_MAX or names.size + len(skipped) > _NAME_CHARACTERS_MAX:
-                raise _too_large()
-            path = entry.key[start:]
-            page.memory.add(_BYTES_PER_CHARACTER * max(len(path) - _ORDINARY_NAME_LENGTH, 0))
-            modified = datetime.fromisoformat(entry.modified).astimezone(UTC)
-            is_folder = entry.key.endswith("/")
-            if is_folder and not entry.size_bytes:
-                if path:
-                    mode = stat.S_IFDIR | 0o755
-                    yield names.name_of(path), modified, mode, ZIP_AUTO(0, 0), _data_of(None)
-                continue
-            stream = await _open(page, entry.key, skipped)
-            if stream is not None:
-                name = names.name_of(
-                    stored_file_name(f"{path}_" if is_folder else path, stream.headers)
-                )
-                method = ZIP_AUTO(int(stream.headers["content-length"]), level=0)
-                yield name, modified, stat.S_IFREG | 0o644, method, _data_of(stream)
-        token = listing.next_query.get("after")
-        if token is None:
-            break
+    async for entry in _entries(page, location):
+        # The archive's thread outlives a cancelled download. Nothing would close a stream that
+        # it opened afterwards.
+        if ended.is_set():
+            return
+        count += 1
+        if count > OBJECTS_MAX or names.size + len(skipped) > _NAME_CHARACTERS_MAX:
+            raise _too_large()
+        path = entry.key[start:]
+        page.memory.add(_BYTES_PER_CHARACTER * max(len(path) - _ORDINARY_NAME_LENGTH, 0))
+        modified = datetime.fromisoformat(entry.modified).astimezone(UTC)
+        is_folder = entry.key.endswith("/")
+        if is_folder and not entry.size_bytes:
+            if path:
+                mode = stat.S_IFDIR | 0o755
+                yield names.name_of(path), modified, mode, ZIP_AUTO(0, 0), _data_of(None)
+            continue
+        stream = await _open(page, entry.key, skipped)
+        if stream is not None:
+            name = names.name_of(
+                stored_file_name(f"{path}_" if is_folder else path, stream.headers)
+            )
+            method = ZIP_AUTO(int(stream.headers["content-length"]), level=0)
+            yield name, modified, stat.S_IFREG | 0o644, method, _data_of(stream)
     if skipped:
         name, now = names.name_of(_SKIPPED_LIST), to_datetime(page.now_ms)
         yield name, now, stat.S_IFREG | 0o644, ZIP_AUTO(len(skipped), 0), _once(bytes(skipped))

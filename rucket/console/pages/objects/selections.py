@@ -11,6 +11,7 @@ from urllib.parse import quote
 import msgspec
 
 from rucket.console.api import ApiError
+from rucket.console.confirmation import Confirmation, require_confirmation
 from rucket.console.page import FormError
 from rucket.console.pages.objects.deleting import delete_current
 from rucket.console.pages.objects.listings import list_objects
@@ -25,6 +26,11 @@ if TYPE_CHECKING:
     from rucket.console.page import Page
 
 _REQUESTS_IN_FLIGHT_MAX: Final = 10
+_PUBLISHING: Final = Confirmation(
+    "Make objects public?",
+    "Anyone can read the destination without signing in, so private objects would become public.",
+    "Make public",
+)
 _Key = Annotated[str, msgspec.Meta(min_length=1)]
 _Folder = Annotated[str, msgspec.Meta(pattern=r"/\Z")]
 
@@ -36,6 +42,9 @@ class Selection(msgspec.Struct, forbid_unknown_fields=True):
         bucket, destination: The bucket and folder that receive a copy or a move.
         name: The new name, if a single item is selected.
         empty_token: The token from the count, which protects later writes from a deletion.
+        is_preview: Whether to report what a copy or move would do, without changing anything.
+        is_previewed: Whether the user has accepted the preview. Otherwise, each step asks before it
+            makes an object public.
     """
 
     action: Literal["count", "copy", "move", "rename", "delete"]
@@ -45,6 +54,8 @@ class Selection(msgspec.Struct, forbid_unknown_fields=True):
     destination: str = ""
     name: str | None = None
     empty_token: str = ""
+    is_preview: bool = False
+    is_previewed: bool = False
 
 
 async def selection_step(page: Page) -> Response:
@@ -56,6 +67,8 @@ async def selection_step(page: Page) -> Response:
     position, _, token = page.query.get("token", "0").partition(":")
     if position not in map(str, range(len(folders) + 1)):
         raise FormError("The position in the selection is not valid. Reload the page.")
+    if selection.is_preview and selection.action == "delete":
+        raise FormError("A deletion has no preview. Count the objects instead.")
     index = int(position)
     run = {"count": _count, "delete": _delete}.get(selection.action, _transfer)
     step = await run(page, selection, folders[index] if index < len(folders) else "", token or None)
@@ -102,19 +115,29 @@ async def _transfer(
         raise FormError("A folder cannot be copied or moved into itself. Choose another folder.")
     query = {"x-rucket-clone" if selection.action == "copy" else "x-rucket-move": ""}
 
-    async def transfer(key: str) -> None:
+    published: list[str] = []
+
+    async def send(method: str, key: str) -> None:
         target = targets[folder] + key[len(folder) :] if folder else targets[key]
         if target.startswith(sources):  # A later step would transfer the object again.
             raise ApiError(
                 HTTPStatus.CONFLICT, "InvalidRequest", "The new key is inside a selected folder."
             )
         headers = {"x-amz-copy-source": quote(f"/{source_bucket}/{key}")}
-        await page.api.s3("POST", bucket, target, query=query, headers=headers)
+        response = await page.api.s3(method, bucket, target, query=query, headers=headers)
+        if response.json.get("becomes_public"):
+            published.append(key)
 
     keys, next_token = list(selection.keys), None
     if folder:
         listing = await list_objects(page, folder, PAGE_SIZE, after=token)
         keys, next_token = [entry.key for entry in listing.entries], listing.next_query.get("after")
+    if selection.is_preview or not selection.is_previewed:
+        preview = await _for_each(keys, partial(send, "GET"))
+        if selection.is_preview:
+            return {**preview, "public_count": len(published), "next_token": next_token}
+        require_confirmation(page, _PUBLISHING if published else None)
+    transfer = partial(send, "POST")
     parent = _parent_of(next(iter(targets.values())))
     url = page.url(f"/buckets/{bucket}/objects", prefix=parent)
     return {**await _for_each(keys, transfer), "next_token": next_token, "destination_url": url}

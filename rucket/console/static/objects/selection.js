@@ -4,6 +4,7 @@
 (() => {
   const { addNumbers, createJob, number, plural, showFailures, withQuery } = Rucket.steps;
   const VERBS = { copy: ["Copy", "Copied"], move: ["Move", "Moved"], rename: ["Rename", "Renamed"], delete: ["Delete", "Deleted"] };
+  const URL_LENGTH_MAX = 7000; // Proxies commonly refuse more than 8 KiB.
   const checked = (name) => [...document.querySelectorAll(`[form=selection][name=${name}]:checked`)].map((box) => decodeURIComponent(box.value));
   const describe = (objects, folders) => [folders && plural(folders, "folder"), objects && plural(objects, "object")].filter(Boolean).join(" and ");
 
@@ -11,6 +12,7 @@
     const table = form.parentElement.querySelector("table");
     const all = table.querySelector("[data-select-all]");
     const boxes = [...table.querySelectorAll("[form=selection]")];
+    form.querySelector("[data-download]").onclick = ({ currentTarget }) => downloadSelected(currentTarget.dataset);
     table.addEventListener("change", ({ target }) => {
       if (target === all) for (const box of boxes) box.checked = all.checked;
       const [keys, folders, deleted] = ["key", "folder", "deleted"].map((name) => checked(name).length);
@@ -25,6 +27,32 @@
     });
   });
 
+  // Offers buckets and subfolders while the user types. A failure only leaves the list empty.
+  function suggestDestinations(panel, { bucket, destination }) {
+    async function fill(input, url) {
+      if (input.dataset.source === url) return;
+      input.dataset.source = url;
+      const values = await Rucket.fetch(url).catch(() => []);
+      if (input.dataset.source === url) input.list?.replaceChildren(...values.map((value) => new Option(value, value)));
+    }
+    function fillFolders() {
+      const name = bucket.value.trim();
+      if (name !== bucket.defaultValue && ![...bucket.list.options].some(({ value }) => value === name)) return;
+      const url = Rucket.url(`/buckets/${name}/objects/destination-folders`);
+      fill(destination, String(withQuery(url, { prefix: destination.value.replace(/[^/]*$/, "") })));
+    }
+    fill(bucket, panel.dataset.bucketsUrl);
+    bucket.oninput = destination.oninput = fillFolders;
+    fillFolders();
+  }
+
+  function downloadSelected({ download, prefix }) {
+    const address = new URL(download, location.href);
+    for (const path of [...checked("folder"), ...checked("key")]) address.searchParams.append("name", path.slice(decodeURIComponent(prefix).length));
+    if (address.href.length <= URL_LENGTH_MAX) location.assign(address);
+    else Rucket.toast("These names are too long for one download. Select fewer objects, or download the whole folder.");
+  }
+
   function openDialog(dialog, panel, action, { keys, folders }) {
     const find = (selector) => panel.querySelector(selector);
     const [form, status, [verb, past]] = [find("form"), find("[role=status]"), VERBS[action]];
@@ -32,7 +60,7 @@
     const paths = [...folders, ...keys];
     const [, parent, name] = paths[0].replace(/\/$/, "").match(/^(.*\/|)([^/]*)$/s);
     const common = { panel, errorBox: find("[data-error]"), url: panel.dataset.selection };
-    let [total, isCounted, hasStarted, emptyToken] = [0, false, false, ""];
+    let [total, isCounted, hasStarted, isPreviewing, emptyToken] = [0, false, false, false, ""];
 
     dialog.querySelector("h2").textContent = `${verb} ${paths.length === 1 ? name : describe(keys.length, folders.length)}`;
     for (const part of panel.querySelectorAll("[data-for]")) part.hidden = !part.dataset.for.includes(action);
@@ -77,22 +105,59 @@
       undo.hidden = false;
     }
 
+    // Finds the objects that would be refused or become public, and asks before anything changes.
+    function preview(json) {
+      const totals = {};
+      job = createJob({
+        ...common,
+        json: { ...json, is_preview: true },
+        onStep(step) {
+          addNumbers(totals, step);
+          status.textContent = `Checked ${number(totals.done_count + totals.failed_count)} of ${plural(total, "object")}.`;
+          showFailures(panel, step.failures, totals.failed_count, `cannot be ${past.toLowerCase()}`);
+        },
+        async onState(state) {
+          form.hidden = state === "running";
+          if (form.hidden) return;
+          find("[data-toggle]").hidden = true;
+          fields.start.focus();
+          const { done_count: done, failed_count: failed, public_count: published } = totals;
+          if (state !== "done" || !dialog.open || (failed && !done)) return;
+          const text = [
+            published && `Anyone can read the destination without signing in, so ${plural(published, "private object")} will become public.`,
+            failed && `${plural(failed, "object")} cannot be ${past.toLowerCase()} and will be skipped. Cancel to see the reasons.`,
+          ].filter(Boolean).join(" ");
+          const question = published
+            ? { title: `Make ${plural(published, "object")} public?`, label: `${verb} and make public` }
+            : { title: `${verb} only ${number(done)} of ${plural(done + failed, "object")}?`, label: `${verb} the rest` };
+          if (!text || (await Rucket.confirm({ ...question, text }))) start({ ...json, is_previewed: true });
+        },
+      });
+      job.run();
+    }
+
     form.onsubmit = (event) => {
       event.preventDefault();
+      isPreviewing = action !== "delete";
+      showFailures(panel, [], 0);
+      (isPreviewing ? preview : start)({
+        action,
+        keys,
+        folders,
+        bucket: fields.bucket.value,
+        destination: fields.destination.value === shownParent ? parent : fields.destination.value,
+        name: fields.new_name.value === shownName ? null : fields.new_name.value,
+        empty_token: emptyToken,
+      });
+    };
+
+    function start(json) {
       const totals = {};
-      hasStarted = true;
+      [hasStarted, isPreviewing] = [true, false];
       showFailures(panel, [], 0);
       job = createJob({
         ...common,
-        json: {
-          action,
-          keys,
-          folders,
-          bucket: fields.bucket.value,
-          destination: fields.destination.value === shownParent ? parent : fields.destination.value,
-          name: fields.new_name.value === shownName ? null : fields.new_name.value,
-          empty_token: emptyToken,
-        },
+        json,
         onStep: (step) => showStep(step, totals),
         onState(state) {
           // If nothing succeeded, the user can correct the form.
@@ -103,9 +168,9 @@
         },
       });
       job.run();
-    };
+    }
 
-    const isChanging = () => hasStarted && job.isBusy();
+    const isChanging = () => hasStarted && !isPreviewing && job.isBusy();
     addEventListener("beforeunload", (event) => isChanging() && event.preventDefault());
     dialog.onclose = () => {
       job.stop();
@@ -116,7 +181,9 @@
     dialog.showModal();
     const first = { rename: fields.new_name, delete: fields.typed }[action] ?? fields.destination;
     first.focus();
-    first.select();
+    const dot = action === "rename" && keys.length ? first.value.lastIndexOf(".") : -1;
+    first.setSelectionRange(0, dot > 0 ? dot : first.value.length);
+    if (action === "copy" || action === "move") suggestDestinations(panel, fields);
     job.run();
   }
 

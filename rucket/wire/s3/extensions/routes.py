@@ -9,7 +9,7 @@ from rucket.wire.s3.extensions.object_metadata import get_metadata, put_metadata
 from rucket.wire.s3.extensions.prefixes import empty_prefix, get_prefix_usage
 from rucket.wire.s3.extensions.restores import restore_prefix
 from rucket.wire.s3.extensions.share_links import create_share_link
-from rucket.wire.s3.extensions.transfers import transfer_object
+from rucket.wire.s3.extensions.transfers import preview_transfer, transfer_object
 from rucket.wire.s3.protocol.operation import Route
 
 BUCKET_EXTENSIONS: Final = {
@@ -26,6 +26,8 @@ OBJECT_EXTENSIONS: Final = {
     ("POST", "x-rucket-import-upload"): Route("CreateImportUpload", imports.create_import_upload),
     ("GET", "x-rucket-metadata"): Route("GetObjectMetadata", get_metadata),
     ("PUT", "x-rucket-metadata"): Route("PutObjectMetadata", put_metadata),
+    ("GET", "x-rucket-clone"): Route("PreviewCloneObject", preview_transfer),
+    ("GET", "x-rucket-move"): Route("PreviewMoveObject", preview_transfer),
     ("POST", "x-rucket-clone"): Route("CloneObject", transfer_object),
     ("POST", "x-rucket-move"): Route("MoveObject", transfer_object),
     ("POST", "x-rucket-revert"): Route("RevertObject", revert_object),

@@ -20,6 +20,8 @@ from rucket.model.errors import (
 )
 from rucket.model.feature_versions import MOVES_VERSION
 from rucket.model.records import Move, VersionName
+from rucket.policy.requester import ANONYMOUS
+from rucket.service.authorization.decision import decide
 from rucket.service.geo.global_moves import prepare_global_move
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.buckets import existing_bucket
@@ -44,6 +46,7 @@ from rucket.wire.s3.objects.copy_request import CopySourceRequest
 from rucket.wire.s3.objects.object_request import bucket_in, key_of
 from rucket.wire.s3.protocol.checksums import DEFAULT_ALGORITHM, ComputedChecksum
 from rucket.wire.s3.protocol.error_document import message_of
+from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.protocol.server_side_encryption import (
     default_encryption_headers,
     encryption_of_write,
@@ -63,6 +66,12 @@ _SOURCE: Final = "x-amz-copy-source"
 async def transfer_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Copies or moves the current version of an object to a key that has no object."""
     return json_response({"version_id": await _Transfer(request, context).run()})
+
+
+async def preview_transfer(request: S3Request, context: ServiceContext) -> S3Response:
+    """Fails as the copy or move would, or reports whether it would publish a private object."""
+    transfer = _Transfer(request, context)
+    return json_response({"becomes_public": await read_index(context, transfer.becomes_public)})
 
 
 class _Transfer:
@@ -126,6 +135,18 @@ class _Transfer:
                     f"delete the source. The deletion failed with this error: {message_of(error)}"
                 ) from error
         return version_id
+
+    def becomes_public(self, snapshot: Snapshot) -> bool:
+        """Checks the transfer, and returns whether only the new object is readable anonymously."""
+        source_bucket, source, planned = self._plan(snapshot)
+        anonymous = replace(self._write, method="GET", requester=ANONYMOUS, trail=None)
+
+        def is_public(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> bool:
+            access = access_of(anonymous, "s3:GetObject", key=key)
+            return decide(access, bucket, metadata).is_allowed
+
+        was_public = is_public(source_bucket, self._read.source.key, source)
+        return not was_public and is_public(planned.bucket, self._key, planned.metadata)
 
     def _plan(self, snapshot: Snapshot) -> tuple[BucketInfo, ObjectMetadata, Rewrite]:
         """Checks the whole transfer. Returns the source's bucket, the source and the new object."""

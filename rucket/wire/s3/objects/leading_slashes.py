@@ -36,6 +36,8 @@ SOURCE_HEADERS: Final = {
     "CloneObject": "x-amz-copy-source",
     "CopyObject": "x-amz-copy-source",
     "MoveObject": "x-amz-copy-source",
+    "PreviewCloneObject": "x-amz-copy-source",
+    "PreviewMoveObject": "x-amz-copy-source",
     "RenameObject": "x-amz-rename-source",
     "UploadPartCopy": "x-amz-copy-source",
 }

@@ -75,8 +75,13 @@ def _usage(buckets: Iterable[BucketStatistics]) -> dict[str, int]:
 
 async def _data_usage(call: AdminCall) -> object:
     buckets = await _statistics(call)
-    if not buckets and not call.is_admin_allowed("admin:ListBuckets"):
-        raise AccessDenied("You do not have permission to list any of the buckets in your account.")
+    if not buckets:
+        try:
+            call.authorize_admin("admin:ListBuckets")
+        except AccessDenied:
+            raise AccessDenied(
+                "You do not have permission to list any of the buckets in your account."
+            ) from None
     total = _usage(buckets.values())
     return {
         "lastUpdate": format_iso8601(call.context.clock.wall_ms()),

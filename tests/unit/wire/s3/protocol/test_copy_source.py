@@ -91,3 +91,7 @@ def test_unencoded_url_inside_a_key_is_preserved(prefix, key):
 @pytest.mark.parametrize("host", ["host%2Fbucket%2Fa", "host?a=", "host#"])
 def test_malformed_url_does_not_select_a_real_bucket(host):
     assert parse_copy_source(f"http://{host}/bucket/x").bucket == "http:"
+
+
+def test_a_plus_sign_is_a_space_in_the_key_but_not_in_the_version_id():
+    assert parse_copy_source("bucket/a+b?versionId=c+d") == CopySource("bucket", "a b", "c+d")

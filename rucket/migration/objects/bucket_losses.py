@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.source import SourceBucket
     from rucket.migration.objects.target import TargetBucket
 
+_COMMENT: Final = re.compile(rb"<!--.{0,1000}?-->", re.DOTALL)  # MinIO sends examples in comments.
 _LISTING: Final = re.compile(rb"<(?:\w+:)?ListBucketResult")
 
 
@@ -41,7 +42,7 @@ _SETTINGS: Final = (
     _Setting("tagging", rb"<Tag>", "tags"),
     _Setting("notification", rb"<Event>", "notifications"),
     _Setting("replication", rb"<Rule>", "replication rules"),
-    _Setting("logging", rb"<TargetBucket>", "access logs"),
+    _Setting("logging", rb"<TargetBucket>[^<]", "access logs"),
     _Setting("object-lock", rb"<DefaultEventHold", "a default event hold", is_available=False),
     _Setting("versioning", rb"<MfaDelete>Enabled", "MFA delete", is_available=False),
     _Setting("notification", rb"<EventBridge", "EventBridge events", is_available=False),
@@ -104,4 +105,4 @@ async def _read(connection: S3Connection, bucket: str, name: str) -> bytes | Non
         return None if error.status == HTTPStatus.FORBIDDEN else b""
     except TransientError:
         return None
-    return b"" if _LISTING.search(body) else body
+    return b"" if _LISTING.search(body) else _COMMENT.sub(b"", body)

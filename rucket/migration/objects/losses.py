@@ -45,9 +45,9 @@ _HANDLED_HEADERS: Final = tuple(
 """The prefixes of headers that are copied, checked elsewhere, or no property of the version."""
 
 _ANNOTATION: Final = re.compile(rb"<(?:\w+:)?AnnotationName>")
-_OWNER: Final = re.compile(rb"<Owner>.*?<ID>([^<]*)", re.DOTALL)
+_OWNER: Final = re.compile(rb"<Owner>(?:(?!</Owner>).)*?<ID>([^<]+)", re.DOTALL)
 _GRANTEE: Final = re.compile(rb"<Grantee\b.*?</Grantee>", re.DOTALL)
-_GRANTEE_NAME: Final = re.compile(rb"<(?:ID|URI|EmailAddress)>([^<]+)")
+_GRANTEE_NAME: Final = re.compile(rb"<(ID|URI|EmailAddress)>([^<]+)")
 
 
 class _OptionalRequest:
@@ -229,6 +229,7 @@ class LossChecks:
 
 def grants_others_access(acl: bytes) -> bool:
     """Returns whether an ACL document has a grantee besides the owner."""
-    owner = match[1] if (match := _OWNER.search(acl)) else b""
-    grantees = (_GRANTEE_NAME.search(each) for each in _GRANTEE.findall(acl))
-    return any(each is not None and each[1] != owner for each in grantees)
+    owner = _OWNER.search(acl)
+    grantees = filter(None, map(_GRANTEE_NAME.search, _GRANTEE.findall(acl)))
+    # Garage names no owner, and shows the permissions of the requester's key as grants.
+    return any(each[1] != b"ID" or (owner and each[2] != owner[1]) for each in grantees)

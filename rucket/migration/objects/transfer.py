@@ -110,7 +110,7 @@ class Transfers:
             headers = await self._read(reading, range(min(1, version.size_bytes)), _headers_of)
             return await self._inspect(pair, headers, trusts_etag=True)
 
-        return await _in_stored_encoding(version, inspect)
+        return await _in_stored_encoding(self._source.connection.url, version, inspect)
 
     async def copy(self, pair: Pair, *, trusts_etag: bool = True) -> Copy:
         """Stores a large version, or reads a small version for the caller to send in a batch."""
@@ -120,7 +120,9 @@ class Transfers:
         self._large_count += is_large
         try:
             return await _in_stored_encoding(
-                pair.listed, lambda reading: self._copy(pair, reading, trusts_etag=trusts_etag)
+                self._source.connection.url,
+                pair.listed,
+                lambda reading: self._copy(pair, reading, trusts_etag=trusts_etag),
             )
         finally:
             self._large_count -= is_large
@@ -302,20 +304,26 @@ class _ExhaustedError(Exception):
     """Carries the final error of an inner request past the retries of the outer request."""
 
 
-async def _in_stored_encoding(version: Listed, work: Callable[[_Reading], Awaitable[T]]) -> T:
+async def _in_stored_encoding(
+    source_url: str, version: Listed, work: Callable[[_Reading], Awaitable[T]]
+) -> T:
     """Runs `work` with the encoding in which the source returns the stored bytes.
 
     Some servers decompress an object with a Content-Encoding unless the client accepts gzip, and
     some proxies compress other objects if it does. The response need not reveal either change.
+    nginx even closes the connection without a response if it cannot decompress a range.
     """
     try:
         return await work(_Reading(version, _IDENTITY))
-    except MismatchError as first:
+    except (MismatchError, TransientError) as first:
+        if isinstance(first, TransientError) and (first.status or first.url != source_url):
+            raise
         try:
             return await work(_Reading(version, "gzip"))
         except MismatchError:
-            if isinstance(first.__cause__, TransientError):
-                raise first.__cause__ from None  # The first response was merely cut short.
+            for cause in (first, first.__cause__):
+                if isinstance(cause, TransientError):
+                    raise cause from None  # The first response was merely cut short.
             raise
 
 

@@ -145,6 +145,8 @@ async def test_a_dry_run_names_the_bucket_settings_that_rucket_lacks(stores):
         tagging=tagging,
         cors=xml("CORSConfiguration", xml("CORSRule")),
         requestPayment=xml("RequestPaymentConfiguration", Payer="Requester"),
+        logging=xml("BucketLoggingStatus", "<!--<TargetBucket>example</TargetBucket>-->"),
+        acl=xml("AccessControlPolicy", xml("Grantee", ID="key")),
         policy=error(403, "AccessDenied"),
     )
 

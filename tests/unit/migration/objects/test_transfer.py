@@ -6,6 +6,7 @@ import pytest
 
 from rucket.jobs.throttle import Throttle
 from rucket.migration.objects.target import TargetBucket
+from rucket.ports.http_peer import PeerLostError
 from rucket.runtime.system_threads import SystemThreads
 
 _PARTS = (b"a" * 30, b"b" * 7, b"")
@@ -116,6 +117,19 @@ async def test_an_object_that_the_source_decompresses_is_copied_as_stored(stores
     assert (await stores.run(is_dry_run=True)).failed == 0
     assert (await stores.run(finishes=True)).finished
     assert await stores.history() == stores.source.history()
+    assert (await stores.request("GET", "/key")).headers["content-encoding"] == "gzip"
+
+
+async def test_a_proxy_that_cannot_decompress_a_range_does_not_stop_the_copy(stores):
+    def convert(accepts_gzip, is_range):
+        if is_range and not accepts_gzip:
+            raise PeerLostError("the connection was closed")
+        return None if accepts_gzip else ({}, b"text" * 100)
+
+    stores.source.put("key", bytes(70), headers={"content-encoding": "gzip"})
+    _transcode(stores, convert)
+
+    assert (await stores.run(is_dry_run=True)).copied == (await stores.run()).copied == 1
     assert (await stores.request("GET", "/key")).headers["content-encoding"] == "gzip"
 
 

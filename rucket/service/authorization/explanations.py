@@ -40,6 +40,7 @@ _SENTENCES: Final = {
     Reason.TRUST_POLICY_DENIES: "Statement {statement} of the role's trust policy denies it.",
     Reason.NOT_TRUSTED: "The role's trust policy does not allow it.",
     Reason.OWN_SERVICE_KEYS: "The service keys belong to the requester or to its account.",
+    Reason.OUTSIDE_ADMIN_NETWORKS: "Admin actions are allowed only from server.admin_networks.",
     Reason.NOT_IN_ROOT_ACCOUNT: "Admin actions are available only in the root user's account.",
 }
 

@@ -19,6 +19,7 @@ from rucket.policy.bucket_policy import Effect
 from rucket.policy.identity_policy import ActionPatterns, read_identity_policy
 from rucket.policy.policy_conditions import lookup
 from rucket.service.authorization.decision import Decision, Reason, decide, states_of_access
+from rucket.service.authorization.key_spellings import restricted_spellings
 from rucket.service.authorization.prefix_samples import relevant_statements
 from rucket.wire.s3.protocol.request_conditions import access_of
 
@@ -126,7 +127,10 @@ class ListenerPermission:
         return access_of(self._request, action, key=key).with_values(values)
 
     def _is_granted(self, key: str, prefix: str, *, by_name: bool) -> bool:
-        return is_granted(self._access(self._action, prefix), self._arn, key, by_name=by_name)
+        access = self._access(self._action, prefix, key)
+        others = restricted_spellings(access, self._bucket)
+        keys = key, *(each.access.key or "" for each in others if each.needs_allow)
+        return all(is_granted(access, self._arn, each, by_name=by_name) for each in keys)
 
 
 def is_granted(access: Access, bucket_arn: str, key: str, *, by_name: bool) -> bool:

@@ -174,10 +174,11 @@ class DeviceBlobs(DeviceBlobStore):
 
     def list_segment(self, prefix: bytes) -> list[BlobId]:
         """See `AdoptingBlobs.list_segment`."""
-        listed = self.mirrors.list_mirror(prefix)
+        summary = self.mirrors.summaries.load(prefix)
+        listed = self.mirrors.list_mirror(prefix) if summary is None else []
         if prefix[1] == self.packed.device_number:
             listed += self.packed.blobs_originating_in(segment_id_of(prefix))
-        return [blob_id for blob_id, _ in listed]
+        return [blob_id for blob_id, _ in listed] + ([] if summary is None else summary.live_ids())
 
     def verify_summaries(self) -> Iterator[int]:
         """See `Summaries.verify`."""

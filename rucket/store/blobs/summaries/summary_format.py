@@ -156,6 +156,10 @@ class Summary:
             for units, (blob_id,), written_ms in compress(rows, self._live_rows())
         }
 
+    def live_ids(self) -> list[BlobId]:
+        """Returns the IDs in `live_records`, several times as fast."""
+        return [each for (each,) in compress(_ID.iter_unpack(self._ids), self._live_rows())]
+
     def find(self, offset_bytes: int) -> ListedBlob | None:
         """Returns the live record at an offset, or None."""
         units = offset_bytes // RECORD_ALIGNMENT_BYTES

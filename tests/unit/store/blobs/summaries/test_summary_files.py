@@ -128,11 +128,12 @@ def test_a_deletion_costs_a_few_reads_once(store, blocks_read):
     blocks_read.clear()
 
     store.delete(store.ids[50::100])
+    assert store.device.list_segment(store.ids[0][:8]) == store.ids
     assert store.listed() == store.ids
     store.compact()
 
     assert store.observer.live_bytes == (_COUNT - 2) * _RECORD_SIZE_BYTES
-    assert blocks_read[store.path.suffix] <= 10
+    assert blocks_read[store.path.suffix] <= 12
     blocks_read.clear()
     assert store.listed() == store.ids
     assert blocks_read[store.path.suffix] == 0

@@ -223,7 +223,7 @@ class Compactor:
             with contextlib.suppress(CorruptionError):
                 locations = self._blobs.relocations.get_map(segment_id)
                 if locations:
-                    self._save({segment_id: locations})
+                    self._save({segment_id: locations.to_dict()})
                     self._damaged_maps.discard(segment_id)
 
     def _claim_map_check(self, segment_id: bytes) -> bool:

@@ -16,8 +16,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import LogPositionLostError, OperatingError, S3Error, ServiceUnavailable
+from rucket.model.fair_shares import FairShares
 from rucket.service.context import GatewayContext
 from rucket.service.index_prefetch import read_index
+from rucket.service.overload.turns import Turns
 from rucket.state.delivery.events import event_of
 from rucket.state.delivery.minio_events import minio_name, minio_record, with_object_details
 from rucket.state.delivery.superseded import is_superseded
@@ -73,6 +75,7 @@ class Subscription:
     Attributes:
         bucket: The name of the bucket, or None for all buckets.
         after: The last log record before the listener connected.
+        user: The user whose share of the listeners this subscription uses.
         cursor: The number of the next event in the shared buffer.
         failure: Why the subscription has ended, if it has.
     """
@@ -80,6 +83,7 @@ class Subscription:
     bucket: str | None
     rule: NotificationRule
     after: int
+    user: str = ""
     cursor: int = 0
     failure: str = ""
     wakeup: Promise[None] | None = None
@@ -99,33 +103,59 @@ class Subscription:
 
 
 class LiveEvents:
-    """The listeners of a gateway process. Use `ServiceContext.singleton` to get the instance."""
+    """The listeners of a gateway process. Use `ServiceContext.singleton` to get the instance.
+
+    Attributes:
+        turns: Listeners filter their events in turns, so that they cannot stall other requests.
+    """
 
     def __init__(self, context: ServiceContext) -> None:
         assert isinstance(context, GatewayContext), "only gateways have listeners"
         self._context = context
+        self.turns = Turns(context.tasks)
         self._subscriptions: list[Subscription] = []
+        self._places = FairShares(context.settings.listeners_max)
         self._buffer: dict[int, LiveEvent] = {}
         self._first = self._size_bytes = 0
         self._is_following = self._is_closed = False
         self._confirmed_s = 0.0
 
-    def check_capacity(self) -> None:
-        """Raises ServiceUnavailable unless another listener may subscribe."""
+    def admit(self, user: str, *, is_administrator: bool) -> None:
+        """Raises ServiceUnavailable unless the user may add a listener.
+
+        Listeners never end on their own. A user below an equal share therefore displaces the newest
+        listener of the user who has the most.
+        """
         limit = self._context.settings.listeners_max
         if self._is_closed:
             raise ServiceUnavailable("The server is shutting down.")
-        if len(self._subscriptions) >= limit:
+        if self._places.allows(user, is_administrator=is_administrator):
+            return
+        held = self._places.held
+        wanted, largest = held.get(user, 0) + 1, max(held, key=held.__getitem__, default=user)
+        if wanted > self._places.equal_share(user) or wanted >= held.get(largest, 0):
             raise ServiceUnavailable(
-                f"This worker process has reached its limit of {limit} event listeners. Close "
-                "a listener, or raise the setting notifications.listeners_max."
+                f"This worker process has reached its limit of {limit} event listeners, of which "
+                "a part is reserved for other users. Close a listener, or raise the setting "
+                "notifications.listeners_max."
             )
+        newest = next(
+            each
+            for each in reversed(self._subscriptions)
+            if each.user == largest and not each.failure
+        )
+        self._end(
+            newest,
+            "Another user needed this listener's place, and you had more than an equal share. "
+            "Use fewer listeners, or raise the setting notifications.listeners_max.",
+        )
 
     @contextmanager
     def subscribed(self, subscription: Subscription) -> Iterator[None]:
         """Collects events for a subscription until the context exits."""
         subscription.cursor = self._first + len(self._buffer)
         self._subscriptions.append(subscription)
+        self._places.add(subscription.user)
         if not self._is_following:
             self._is_following = True
             self._context.tasks.spawn(self._follow(subscription.after), "live events")
@@ -133,6 +163,8 @@ class LiveEvents:
             yield
         finally:
             self._subscriptions.remove(subscription)
+            if not subscription.failure:
+                self._places.release(subscription.user)
             self._trim()
 
     async def take(self, subscription: Subscription, timeout_s: float) -> list[LiveEvent]:
@@ -161,8 +193,13 @@ class LiveEvents:
 
     def _fail(self, reason: str) -> None:
         for subscription in self._subscriptions:
-            subscription.failure = subscription.failure or reason
-            subscription.wake()
+            self._end(subscription, reason)
+
+    def _end(self, subscription: Subscription, reason: str) -> None:
+        if not subscription.failure:
+            subscription.failure = reason
+            self._places.release(subscription.user)
+        subscription.wake()
 
     async def _follow(self, position: int) -> None:
         context = self._context

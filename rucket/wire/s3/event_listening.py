@@ -19,6 +19,7 @@ import msgspec
 from rucket.model.errors import AccessDenied, InvalidAccessKeyId, InvalidArgument, S3Error
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.notifications.live_events import LiveEvents, Subscription
+from rucket.service.overload.administrators import is_administrator
 from rucket.service.s3.buckets import existing_bucket, iter_buckets
 from rucket.state.rows import applied_position
 from rucket.validation.notifications import check_listener
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
+    from rucket.service.notifications.live_events import LiveEvent
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import S3Request
 
@@ -41,6 +43,8 @@ LISTEN_OPERATION: Final = "ListenBucketNotification"
 CHECK_INTERVAL_S: Final = 1.0
 """How often an idle stream checks the permissions and sends a space, which detects a disconnect."""
 
+_TURN_S: Final = 0.004
+_EVENTS_PER_STEP: Final = 32
 _PING: Final = b'{"Records":null}\n'
 _HEADERS: Final = (
     ("content-type", "text/event-stream"),
@@ -62,10 +66,13 @@ async def listen(exchange: Exchange, request: S3Request, context: ServiceContext
     ping_s = parse_number(query.get("ping", ""))
     if "ping" in query and not ping_s:
         raise InvalidArgument("ping must be a positive number of seconds.", ArgumentName="ping")
-    context.singleton(LiveEvents).check_capacity()
+    subscription = Subscription(request.bucket, rule, after, request.requester.share_name)
+    context.singleton(LiveEvents).admit(
+        subscription.user, is_administrator=is_administrator(context.settings, request.requester)
+    )
     if (audited := AUDITED_REQUEST.get()) is not None:
         audited.opened()
-    stream = _Stream(exchange, request, context, Subscription(request.bucket, rule, after), access)
+    stream = _Stream(exchange, request, context, subscription, access)
     framing = [("transfer-encoding", "chunked")] if stream.is_chunked else []
     return S3Response(headers=[*_HEADERS, *framing], body=stream.chunks(ping_s))
 
@@ -103,20 +110,15 @@ class _Stream:
         with feed.subscribed(subscription):
             yield self._frame(b" ")
             sent_s = pinged_s = now_s()
+            events: list[LiveEvent] = []
             try:
                 while True:
-                    events = await feed.take(subscription, CHECK_INTERVAL_S)
+                    events = events or await feed.take(subscription, CHECK_INTERVAL_S)
                     is_idle = now_s() - sent_s >= CHECK_INTERVAL_S / 2
                     if not events and not is_idle:
                         continue
-                    # The check follows the events, so it sees every revocation before them.
-                    request = self._reauthenticate()
-                    with self._context.index.snapshot() as snapshot:
-                        events = self._access.permitted(request, events, snapshot)
-                    events = [it for it in events if subscription.rule.matches(it.name, it.key)]
-                    if request.trail is not None:
-                        request.trail.record_streamed([f"{it.bucket}/{it.key}" for it in events])
-                    data = b"".join(event.line for event in events)
+                    async with feed.turns.turn(subscription.user):
+                        data, events = self._filter(events)
                     if ping_s and now_s() - pinged_s >= ping_s:
                         data, pinged_s = data + _PING, now_s()
                     if data or is_idle:
@@ -125,6 +127,23 @@ class _Stream:
             except S3Error as error:
                 self._exchange.error_code = error.code
                 yield self._ending(error)
+
+    def _filter(self, events: list[LiveEvent]) -> tuple[bytes, list[LiveEvent]]:
+        """Returns the lines to send, and the events for which the turn was too short."""
+        now_s, rule = self._context.clock.monotonic_s, self._subscription.rule
+        end_s, sent = now_s() + _TURN_S, []
+        # The check follows the events, so it sees every revocation before them.
+        request = self._reauthenticate()
+        with self._context.index.snapshot() as snapshot:
+            while True:
+                step, events = events[:_EVENTS_PER_STEP], events[_EVENTS_PER_STEP:]
+                permitted = self._access.permitted(request, step, snapshot)
+                sent += [each for each in permitted if rule.matches(each.name, each.key)]
+                if not events or now_s() >= end_s:
+                    break
+        if request.trail is not None:
+            request.trail.record_streamed([f"{each.bucket}/{each.key}" for each in sent])
+        return b"".join(each.line for each in sent), events
 
     def _ending(self, error: S3Error) -> bytes:
         """Returns the last bytes of the response.

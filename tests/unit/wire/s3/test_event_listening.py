@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 import json
 from collections import deque
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
 import msgspec
@@ -17,7 +17,7 @@ from rucket.wire.s3 import event_listening
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 from tests.support.polling import wait_until_async
-from tests.unit.fakes import ALICE, NOW_MS
+from tests.unit.fakes import ALICE, BOB, NOW_MS
 from tests.unit.in_process_client import HOST, Transfer
 from tests.unit.jobs.notification_world import World
 from tests.unit.state.applied_log import metadata
@@ -411,3 +411,50 @@ async def test_a_go_client_gets_an_ending_that_it_can_report(is_revoked):
     assert b'"Err"' not in body
     assert (b"AccessDenied" if is_revoked else b"shutting down") in body
     assert body.endswith(b"\r\n0\r\n\r\n") == is_revoked
+
+
+async def test_a_user_with_all_listeners_yields_places_up_to_an_equal_share():
+    world = await new_world(listeners_max=4)
+    bob = replace(world.alice, user=BOB)
+    await bob.request("PUT", "/other")
+    other = f"/other?{EVENTS}"
+    async with AsyncExitStack() as stack:
+        first = [await stack.enter_async_context(listening(world.alice)) for _ in range(5)]
+        second = [await stack.enter_async_context(listening(bob, other)) for _ in range(3)]
+
+        assert [each.answer().status for each in first] == [200, 200, 200, 200, 503]
+        assert [each.answer().status for each in second] == [200, 200, 503]
+        assert "equal share" in await first[2].error()
+        assert "equal share" in await first[3].error()
+        await world.put("a")
+        assert [await each.until("photos/a") for each in first[:2]] == [["photos/a"]] * 2
+    assert await status_of(world.alice) == 200
+
+
+async def test_other_requests_run_between_the_turns_of_many_listeners(monkeypatch):
+    world = await new_world()
+    counts, permitted = [0], event_listening.ListenerAccess.permitted
+
+    def counted(access, request, events, snapshot):
+        counts[-1] += len(events)
+        return permitted(access, request, events, snapshot)
+
+    async def count_per_iteration():
+        while True:
+            await asyncio.sleep(0)
+            counts.append(0)
+
+    monkeypatch.setattr(event_listening.ListenerAccess, "permitted", counted)
+    monkeypatch.setattr(event_listening, "_TURN_S", 0)
+    monkeypatch.setattr(event_listening, "_EVENTS_PER_STEP", 4)
+    names = [str(number) for number in range(10)]
+    async with AsyncExitStack() as stack:
+        listeners = [await stack.enter_async_context(listening(world.alice)) for _ in range(8)]
+        for listener in listeners:
+            listener.is_reading.set()
+        stack.callback(asyncio.create_task(count_per_iteration()).cancel)
+        await world.put(*names)
+        for listener in listeners:
+            assert await listener.until("photos/9") == [f"photos/{name}" for name in names]
+
+    assert max(counts) <= 4

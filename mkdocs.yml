@@ -68,6 +68,7 @@ nav:
           - guides/regions.md
           - guides/clocks.md
           - guides/sizing.md
+          - guides/overload.md
           - guides/devices.md
           - guides/proxies.md
           - guides/import-sources.md

@@ -88,6 +88,10 @@ bench-distance: .venv/installed ## Measure replication and backups over a link w
 bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
 	@.venv/bin/python -m loadtests.bench.memory $(ARGS)
 
+.PHONY: bench-overload
+bench-overload: .venv/installed ## Flood a server, and measure its throughput and a second user's latency: make bench-overload ARGS="--minio FILE --mc FILE"
+	@.venv/bin/python -m loadtests.bench.overload $(ARGS)
+
 .PHONY: bench-import
 bench-import: .venv/installed ## Measure the object import's speed and memory: make bench-import ARGS="--minio FILE --rclone FILE"
 	@.venv/bin/python -m loadtests.bench.imports $(ARGS)

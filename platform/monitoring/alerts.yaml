@@ -69,7 +69,7 @@ groups:
     annotations:
       summary: Node {{ $labels.node }} in region {{ $labels.region }} is overloaded
       description: The node rejected {{ $value | humanize }} requests with SlowDown in 5 minutes. Reduce the load or add capacity.
-      runbook: docs/guides/sizing.md#limits
+      runbook: docs/guides/overload.md#load-shedding
   - alert: RucketCertificateExpiring
     expr: 0 < (rucket_certificate_expiry_timestamp_seconds - time()) < 1209600
     for: 10m

@@ -295,7 +295,7 @@ class NotificationSettings(Section):
         legacy_minio_format: give targets with ``format = "minio"`` the messages of release 0.2.0,
             which have Amazon S3's events and fields in MinIO's envelope.
         listeners_max: maximum number of clients per worker process that listen for events, as
-            ``mc watch`` does. 0 disables listening.
+            ``mc watch`` does. Each user gets a fair share. 0 disables listening.
         record_requesters: record who made each change even if there are no targets, so that
             listeners can see it. The MinIO profile enables this setting.
     """

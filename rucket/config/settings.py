@@ -227,11 +227,13 @@ class ServerSettings(Section):
         body_bytes_per_s_min: minimum average upload rate after the first `body_idle_timeout_s`.
             Slower uploads get 400 RequestTimeout.
         requests_in_flight_max: maximum concurrent requests per worker. Additional requests get 503
-            SlowDown with ``Retry-After``.
+            SlowDown with ``Retry-After``. A single user can take 29/32 of them. The rest is kept
+            for other users and administrators.
         max_body_size_bytes: maximum size of a request body. Larger bodies get 400 EntityTooLarge.
         body_memory_bytes_max: memory per worker for large uploads and erasure-coded downloads, in
             addition to a few hundred KiB per request. When it is exhausted, data is transferred in
-            smaller chunks, and XML documents larger than 128 KiB get 503 SlowDown. The default is
+            smaller chunks, and archives and documents larger than 128 KiB get 503 SlowDown. Their
+            parsed contents count too, and each user gets a fair share. The default is
             lower if a worker has less than 1 GiB of the container's memory.
         aws_bucket_defaults: create buckets with the current AWS defaults: ACLs disabled
             (``BucketOwnerEnforced``), public access blocked and SSE-C blocked. Otherwise, new

@@ -97,7 +97,7 @@ RUNBOOKS: Final = {
         "If the log shows a traceback, report it as a bug.",
     ),
     "RucketRequestsShed": _runbook(
-        "sizing.md#limits",
+        "overload.md#load-shedding",
         "Check whether the request rate has risen, and whether the node's CPUs or disks are "
         "saturated.",
         "If the node has spare capacity, raise `server.workers` or "

@@ -87,6 +87,7 @@ SECTIONS = (
     Section(
         "database-size", "loadtests.bench.database", "--only size", "--objects 1000", ("postgres",)
     ),
+    Section("overload", "loadtests.bench.overload", "", "--seconds 2", ("minio", "mc")),
     Section(
         "import",
         "loadtests.bench.imports",

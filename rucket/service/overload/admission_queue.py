@@ -27,7 +27,7 @@ import msgspec
 
 from rucket.model.errors import SlowDown
 from rucket.model.fair_shares import FairShares
-from rucket.service.overload.seat_limit import CALM, CONTENDED, FLOODED, Pace, SeatLimit
+from rucket.service.overload.seat_limit import CALM, CONTENDED, FLOODED, SHEDDING, Pace, SeatLimit
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -36,7 +36,10 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Promise, Tasks
 
 WAIT_S_MAX: Final = 1.2
-"""The longest wait under overload. A burst that is worked off within this time is not shed."""
+"""The wait after which shedding starts. A burst that is worked off within this time is not shed."""
+
+SHEDDING_WAIT_S_MAX: Final = 0.6
+"""The longest wait in a queue that is shedding."""
 
 HARMLESS_WAITING_MAX: Final = 128
 """Shedding starts only if more requests than this are waiting."""
@@ -54,6 +57,9 @@ TICK_S: Final = 0.1
 _LATE_S: Final = 0.05
 """A tick that is this late shows that requests are waiting for the event loop itself."""
 
+_HOPELESS_WAIT_S: Final = 0.4
+_HOPELESS_WAITING_MIN: Final = 2 * HARMLESS_WAITING_MAX
+_HOPELESS_FACTOR: Final = 8
 _SHEDDING_S: Final = 1.0
 _CONTENDED_S: Final = 5.0
 _CONTENDED_DEMAND_MIN: Final = 16
@@ -109,7 +115,7 @@ class AdmissionQueue:
         self._queues: dict[str, deque[_Waiter]] = {}  # In round-robin order, and never empty.
         self._waiting_count = 0
         self._shedding_until_s: dict[str, float] = {}
-        self._completed_count = 0
+        self._completed_count = self._completed_while_waiting = self._waiting_count_before = 0
         self._last_user: str | None = None
         self._contended_until_s = -math.inf
         self._is_ticking = False
@@ -275,19 +281,38 @@ class AdmissionQueue:
                 waiter.ticket = self._start(user, now_s, is_administrator=waiter.is_administrator)
                 waiter.turn.set_result(waiter.ticket)
 
-    def _shed(self, now_s: float) -> None:
+    def _shed(self, now_s: float, *, is_hopeless: bool) -> None:
         """Starts and ends shedding, and refuses the requests that have waited too long."""
         shedding = {user: end_s for user, end_s in self._shedding_until_s.items() if end_s >= now_s}
         self._shedding_until_s = shedding
         harmless_max = SHEDDING_WAITING_MAX if shedding else HARMLESS_WAITING_MAX
         is_overloaded = self._waiting_count > harmless_max
-        length_max, expired_s = self._shedding_length_max(), now_s - WAIT_S_MAX
+        length_max = self._shedding_length_max()
         for user, queue in list(self._queues.items()):
-            if is_overloaded and queue[0].since_s < expired_s:
+            waited_s = now_s - queue[0].since_s
+            is_far_behind = is_hopeless and len(queue) > _HOPELESS_WAITING_MIN
+            if is_overloaded and waited_s > (_HOPELESS_WAIT_S if is_far_behind else WAIT_S_MAX):
                 shedding[user] = now_s + _SHEDDING_S
-            if user in shedding:
-                while queue and (len(queue) > length_max or queue[0].since_s < expired_s):
-                    self._remove(user, is_newest=False).turn.set_result(None)
+            if user not in shedding:
+                continue
+            if waited_s > SHEDDING_WAIT_S_MAX and 2 * len(queue) > length_max:
+                shedding[user] = now_s + _SHEDDING_S
+            while queue and (
+                len(queue) > length_max or now_s - queue[0].since_s > SHEDDING_WAIT_S_MAX
+            ):
+                self._remove(user, is_newest=False).turn.set_result(None)
+
+    def _is_hopeless(self, completed_count: int) -> bool:
+        """Whether the queues still grow, and hold many times what has completed since they formed.
+
+        Waiting for the full `WAIT_S_MAX` would then only waste CPU time on queuing a flood.
+        """
+        is_growing = self._waiting_count > self._waiting_count_before
+        self._completed_while_waiting += completed_count
+        if not self._waiting_count_before:
+            self._completed_while_waiting = completed_count
+        self._waiting_count_before = self._waiting_count
+        return is_growing and self._waiting_count > _HOPELESS_FACTOR * self._completed_while_waiting
 
     def _shedding_length_max(self) -> int:
         return max(SHEDDING_WAITING_MAX // max(len(self._shedding_until_s), 1), 1)
@@ -296,8 +321,9 @@ class AdmissionQueue:
         demand = self._seated_count + self._waiting_count
         if now_s < self._contended_until_s and demand > _CONTENDED_DEMAND_MIN:
             return CONTENDED
-        is_flooded = self._shedding_until_s or self._waiting_count > SHEDDING_WAITING_MAX
-        return FLOODED if is_flooded else CALM
+        if self._shedding_until_s:
+            return SHEDDING
+        return FLOODED if self._waiting_count > SHEDDING_WAITING_MAX else CALM
 
     def _start_ticking(self, now_s: float) -> None:
         self._is_ticking, self._late_s = True, now_s + TICK_S + _LATE_S
@@ -321,8 +347,9 @@ class AdmissionQueue:
         pace, demand = self._pace(now_s), self._seated_count + self._waiting_count
         # Measuring has a cost, and makes no difference while the demand is below the lowest limit.
         is_cpu_bound = demand > pace.seats_min and (now_s > self._late_s or self._is_cpu_bound())
-        completed_per_s, self._completed_count = self._completed_count / elapsed_s, 0
+        completed_count, self._completed_count = self._completed_count, 0
+        completed_per_s = completed_count / elapsed_s
         self._limit.adjust(pace, completed_per_s, demand, is_cpu_bound=is_cpu_bound)
         self._seats_max = self._limit.seats
         self._dispatch()
-        self._shed(now_s)
+        self._shed(now_s, is_hopeless=self._is_hopeless(completed_count) and is_cpu_bound)

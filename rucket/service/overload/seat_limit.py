@@ -8,6 +8,7 @@ target time. The remaining requests wait in `AdmissionQueue`, where they can be 
 
 from __future__ import annotations
 
+import math
 from typing import Final, NamedTuple
 
 
@@ -17,10 +18,12 @@ class Pace(NamedTuple):
     Attributes:
         work_s: The time in which the started requests should complete.
         seats_min: The lowest limit, however slowly the requests complete.
+        growth_factor: How fast the limit grows while requests wait and the CPU has spare time.
     """
 
     work_s: float
     seats_min: int
+    growth_factor: float = 2.0
 
 
 CALM: Final = Pace(0.25, 64)
@@ -28,6 +31,9 @@ CALM: Final = Pace(0.25, 64)
 
 FLOODED: Final = Pace(0.25, 16)
 """A flood from a single user, where throughput matters most."""
+
+SHEDDING: Final = Pace(0.25, 16, 1.2)
+"""A lasting flood. The limit grows slowly, so that a brief stall of a disk does not admit it."""
 
 CONTENDED: Final = Pace(0.01, 2)
 """Heavy load from several users. A light user's request competes with all the started work."""
@@ -59,6 +65,8 @@ class SeatLimit:
         lowest = max(pace.seats_min, round(self._completed_per_s * pace.work_s))
         if is_cpu_bound:
             seats = int(self.seats * _SHRINK_FACTOR)
+        elif demand > self.seats:
+            seats = math.ceil(self.seats * pace.growth_factor)
         else:
-            seats = 2 * self.seats if demand > self.seats else min(self.seats, 2 * demand)
+            seats = min(self.seats, 2 * demand)
         self.seats = max(lowest, seats)

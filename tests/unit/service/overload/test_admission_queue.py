@@ -88,6 +88,12 @@ def test_overload_is_refused_while_the_rest_is_served_at_full_speed(gateway, fac
     assert quantile(gateway.shed_s["ann"], 0.5) < refusal_s
 
 
+def test_a_large_flood_is_detected_before_its_requests_have_waited_for_a_second(gateway):
+    gateway.run(gateway.offer("ann", 1500, 3000))
+
+    assert max(gateway.shed_s["ann"]) < 0.8
+
+
 def test_a_flood_from_many_users_is_shed_too(gateway):
     gateway.run(gateway.offer("user-{}", 500, 2000))
 

@@ -61,6 +61,7 @@ class DeviceBlobs(DeviceBlobStore):
             packed.clock,
             packed.directory.root,
             lists_from_summaries=packed.lists_from_summaries,
+            open_max=packed.open_max,
         )
         self._packed_size_bytes_max = packed_size_bytes_max
         self._pager = Pager(self.walk_ids)

@@ -38,9 +38,9 @@ from rucket.store.blobs.mirrors.mirror_records import (
     walk_mirror,
 )
 from rucket.store.blobs.mirrors.mirror_writer import MirrorWriter
-from rucket.store.blobs.mirrors.open_mirrors import OpenMirrors
+from rucket.store.blobs.mirrors.open_mirrors import OPEN_MIRRORS_MAX, OpenMirrors
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
-from rucket.store.blobs.packed.segment_files import SegmentFiles
+from rucket.store.blobs.packed.segment_files import OPEN_SEGMENTS_MAX, SegmentFiles
 from rucket.store.blobs.packed.segment_format import (
     TOMBSTONE,
     TOMBSTONE_OFFSET_BYTES,
@@ -70,6 +70,7 @@ class MirroredBlobs:
 
     Args:
         lists_from_summaries: Whether listings use summaries. Otherwise, they read every header.
+        open_max: How many idle mirrors stay open for reading. Fewer stay open for writing.
     """
 
     def __init__(
@@ -80,14 +81,16 @@ class MirroredBlobs:
         root: str,
         *,
         lists_from_summaries: bool = False,
+        open_max: int = OPEN_SEGMENTS_MAX,
     ) -> None:
         self.disk = disk
         self.directory = MirrorDirectory(disk, root)
         records = MirrorRecords(disk, self.directory)
         self.summaries = Summaries(disk, root, records, PREFIX_SIZE_BYTES)
         self._live_records = self.summaries.live_records if lists_from_summaries else records.scan
-        self._writable_mirrors = OpenMirrors(disk, self.directory, threads)
-        self._files = SegmentFiles(disk, self.directory, threads)
+        writable_max = max(1, open_max * OPEN_MIRRORS_MAX // OPEN_SEGMENTS_MAX)
+        self._writable_mirrors = OpenMirrors(disk, self.directory, threads, writable_max)
+        self._files = SegmentFiles(disk, self.directory, threads, open_max)
         self.writer = MirrorWriter(self._writable_mirrors, clock)
 
     def close(self) -> None:

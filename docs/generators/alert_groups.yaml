@@ -180,6 +180,9 @@ rucket-quotas:
   RucketBucketQuotaNearlyReached:
     summary: Bucket {{ $labels.bucket }} in region {{ $labels.region }} is close to its quota
     description: The bucket has used {{ $value | humanizePercentage }} of its quota. Writes that would exceed the quota are refused.
+rucket-imports:
+  RucketImportBlocksBucket:
+    summary: An import blocks writes to bucket {{ $labels.bucket }} in region {{ $labels.region }}
 rucket-backups:
   RucketBackupOverdue:
     summary: Backup of region {{ $labels.region }} is overdue

@@ -288,6 +288,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Quota.*"})
         eval_time: 50m
         exp_samples: []
+  - name: "An import blocks a bucket until it ends"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_bucket_import_running{region="eu", node="a", bucket="old"}', values: "1x10 stale"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Import.*"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RucketImportBlocksBucket"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Import.*"})
+        eval_time: 15m
+        exp_samples: []
   - name: "Devices are unprotected until the operator acknowledges the risk"
     interval: 1m
     input_series:

@@ -552,6 +552,14 @@ RULES: Final = (
         "The bucket has used {percent} of its quota. Writes that would exceed it are refused.",
     ),
     Rule(
+        "RucketImportBlocksBucket",
+        _WARNING,
+        0,
+        above("rucket_bucket_import_running", 0),
+        "An import blocks writes to bucket {bucket}",
+        "The bucket refuses writes until its object import is finished or abandoned.",
+    ),
+    Rule(
         "RucketBackupOverdue",
         _WARNING,
         _HOUR,

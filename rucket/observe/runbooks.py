@@ -382,6 +382,13 @@ RUNBOOKS: Final = {
         "lifecycle rule can do this automatically.",
         "If the bucket needs more space, raise the limit with `rucket admin quota set BUCKET`.",
     ),
+    "RucketImportBlocksBucket": _runbook(
+        "troubleshooting.md#alerts",
+        "If the migration is still in progress, no action is needed.",
+        "To complete the migration, stop the writers of the source and repeat `rucket import "
+        "objects` with `--finish`.",
+        "To give up the migration and accept writes again, run `rucket import abandon BUCKET`.",
+    ),
     "RucketBackupOverdue": _runbook(
         "backup.md#by-schedule",
         "Run `rucket admin job list`. If the `backup` job is paused, resume it. If it is "

@@ -35,6 +35,7 @@ OF_CLUSTERS: Final = {
 """Panels that are empty for a region of one node."""
 
 NOT_PROVOKED: Final = {
+    "rucket_bucket_import_running": "exists only while an object import is running",
     "rucket_hlc_waits_total": "begins with the first wait, and these regions have the same clock",
     "rucket_role_trusts_any_repository": "needs a role that only earlier releases could store",
     "rucket_storage_device_undrainable": "is only there for a device that is being drained",

@@ -88,6 +88,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
         ("bucket_quota_used_bytes", 89, 90),
         ("bucket_quota_limit_bytes", 100, 100),
     ],
+    "ImportBlocksBucket": [("bucket_import_running", 0, 1)],
     "BackupOverdue": [
         ("backup_interval_seconds", _DAY_S, _DAY_S),
         ("backup_last_completed_timestamp_seconds", _NOW_S - 2 * _DAY_S, 0),

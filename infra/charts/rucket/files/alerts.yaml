@@ -555,6 +555,16 @@ groups:
       summary: Bucket {{ $labels.bucket }} in region {{ $labels.region }} is close to its quota
       description: The bucket has used {{ $value | humanizePercentage }} of its quota. Writes that would exceed the quota are refused.
       runbook: docs/guides/buckets.md#when-a-bucket-nears-its-quota
+- name: rucket-imports
+  rules:
+  - alert: RucketImportBlocksBucket
+    expr: rucket_bucket_import_running > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: An import blocks writes to bucket {{ $labels.bucket }} in region {{ $labels.region }}
+      description: The bucket refuses writes until its object import is finished or abandoned.
+      runbook: docs/guides/troubleshooting.md#alerts
 - name: rucket-backups
   rules:
   - alert: RucketBackupOverdue

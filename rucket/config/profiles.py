@@ -12,6 +12,7 @@ MINIO_PROFILE: Final[dict[str, dict[str, object]]] = {
         "cors_origins": ("*",),
         "expire_uploads": True,
         "filter_bucket_list": True,
+        "idempotent_aborts": True,
         "ignore_acls": True,
         "max_session_s": SESSION_S_MAX,
         "minio_tagging_status": True,

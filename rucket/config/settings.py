@@ -207,9 +207,10 @@ class ServerSettings(Section):
         public_url: public URL of a server behind a TLS-terminating proxy, such as
             ``https://s3.example.com``. It is used for URLs in responses. Not needed if the proxy is
             in `proxy_networks` and reports the scheme.
-        admin_networks: networks that may use the admin API, such as ``10.0.0.0/8``. Other clients
-            get 403. Leave empty to allow all networks. Requests through a proxy are checked against
-            the proxy's address, unless the proxy is in `proxy_networks`.
+        admin_networks: networks that may use the admin API and admin actions, including imports,
+            such as ``10.0.0.0/8``. Other clients get 403. Leave empty to allow all networks.
+            Requests through a proxy are checked against the proxy's address, unless the proxy is in
+            `proxy_networks`.
         proxy_networks: networks of trusted proxies. They report the client's address, scheme and
             TLS version in ``X-Forwarded-*`` headers or in a PROXY protocol header (version 1 or 2).
             These values are used for policies, SSE-C, URLs in responses, `admin_networks` and logs.
@@ -252,6 +253,8 @@ class ServerSettings(Section):
         max_session_s: maximum duration of a session from ``AssumeRole`` without a role.
         require_lock_checksums: refuse an upload with Object Lock unless it has ``Content-MD5`` or
             another checksum, as S3 does.
+        idempotent_aborts: respond to ``AbortMultipartUpload`` with 204 instead of ``NoSuchUpload``
+            if the upload has already ended, as MinIO does.
         minio_tagging_status: respond to ``PutBucketTagging`` with 200 instead of 204, which
             MinIO's JavaScript SDK requires.
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
@@ -289,6 +292,7 @@ class ServerSettings(Section):
     placeholder_roles: bool = False
     max_session_s: int = Field(default=12 * 3600, ge=900, le=SESSION_S_MAX)
     require_lock_checksums: bool = True
+    idempotent_aborts: bool = False
     minio_tagging_status: bool = False
     tls_cert: Path | None = None
     tls_key: Path | None = None

@@ -103,6 +103,7 @@ class ServiceSettings:
         accepts_placeholder_roles: Whether STS ignores a RoleArn that names no local account.
         max_session_s: The maximum duration of AssumeRole without a role.
         requires_lock_checksums: Whether an upload with Object Lock must have a checksum.
+        has_idempotent_aborts: Whether aborting an upload that has ended succeeds.
         uses_minio_tagging_status: Whether PutBucketTagging responds with 200.
         uses_aws_bucket_defaults: Whether new buckets have ACLs disabled and public access blocked.
         allows_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
@@ -158,6 +159,7 @@ class ServiceSettings:
     accepts_placeholder_roles: bool = False
     max_session_s: int = 12 * 3600
     requires_lock_checksums: bool = True
+    has_idempotent_aborts: bool = False
     uses_minio_tagging_status: bool = False
 
     def offers_storage_class(self, storage_class: str) -> bool:

@@ -584,6 +584,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         accepts_placeholder_roles=settings.server.placeholder_roles,
         max_session_s=settings.server.max_session_s,
         requires_lock_checksums=settings.server.require_lock_checksums,
+        has_idempotent_aborts=settings.server.idempotent_aborts,
         uses_minio_tagging_status=settings.server.minio_tagging_status,
         uses_aws_bucket_defaults=settings.server.aws_bucket_defaults,
         allows_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,

@@ -9,10 +9,12 @@ import os
 import sys
 import time
 from datetime import UTC, datetime
+from functools import partial
 
 from minio import Minio, MinioAdmin, select
 from minio.commonconfig import ComposeSource, CopySource, Filter, SnowballObject, Tags
 from minio.credentials import AssumeRoleProvider, StaticProvider
+from minio.datatypes import Part
 from minio.deleteobjects import DeleteObject
 from minio.error import MinioAdminException, S3Error
 from minio.lifecycleconfig import Expiration, LifecycleConfig, Rule
@@ -135,6 +137,28 @@ def unconfigured():
     return [repr(getattr(root, f"get_bucket_{kind}")(FILES)) for kind in kinds]
 
 
+def twice(step):
+    return [result_of(lambda: step() and None) for _ in range(2)]
+
+
+def abort_twice(*, is_completed):
+    upload_id = root._create_multipart_upload(BATCH, "parts", {})
+    etag = root._upload_part(BATCH, "parts", b"x", {}, upload_id, 1)
+    if is_completed:
+        root._complete_multipart_upload(BATCH, "parts", upload_id, [Part(1, etag)])
+    return twice(lambda: root._abort_multipart_upload(BATCH, "parts", upload_id))
+
+
+def delete_version_twice():
+    version_id = put(VAULT, "twice").version_id
+    return twice(lambda: root.remove_object(VAULT, "twice", version_id))
+
+
+def delete_settings_twice():
+    kinds = ("tags", "lifecycle", "policy", "encryption", "notification", "replication")
+    return {kind: twice(partial(getattr(root, f"delete_bucket_{kind}"), BATCH)) for kind in kinds}
+
+
 OBJECTS = {
     "create buckets": lambda: [
         root.make_bucket(name, object_lock=name == VAULT) for name in (FILES, KEYS, BATCH, VAULT)
@@ -204,6 +228,39 @@ ARCHIVES = {
         batch("five", tags=tags(a="b")) and root.get_object_tags(BATCH, "five")
     ),
     "dates in an archive": lambda: root.stat_object(BATCH, "one").last_modified.year == 2001,
+}
+CLEANUPS = {
+    "abort twice": lambda: abort_twice(is_completed=False),
+    "abort a completed upload twice": lambda: abort_twice(is_completed=True),
+    "delete tags twice": lambda: twice(lambda: root.delete_object_tags(BATCH, "five")),
+    "delete an object twice": lambda: twice(lambda: root.remove_object(BATCH, "one")),
+    "delete objects twice": lambda: [
+        [error.code for error in root.remove_objects(BATCH, [DeleteObject("two")])]
+        for _ in range(2)
+    ],
+    "delete a version twice": delete_version_twice,
+    "delete settings twice": delete_settings_twice,
+    "clear a quota twice": lambda: twice(lambda: admin.bucket_quota_clear(BATCH)),
+    "delete a bucket twice": lambda: (
+        root.make_bucket("py-twice"),
+        twice(lambda: root.remove_bucket("py-twice")),
+    ),
+    "remove a user twice": lambda: (
+        admin.user_add("py-twice", ADA[1]),
+        twice(lambda: admin.user_remove("py-twice")),
+    ),
+    "remove a group twice": lambda: (
+        admin.group_add("py-twice", None),
+        twice(lambda: admin.group_remove("py-twice")),
+    ),
+    "remove a policy twice": lambda: (
+        admin.policy_add("py-twice", policy=policy("s3:ListBucket")),
+        twice(lambda: admin.policy_remove("py-twice")),
+    ),
+    "remove a service account twice": lambda: (
+        bool(admin.add_service_account(access_key="py-twice-key", secret_key=ADA[1])),
+        twice(lambda: admin.delete_service_account("py-twice-key")),
+    ),
 }
 IDENTITIES = {
     "add a user": lambda: (admin.user_add(*ADA), fields(admin.user_info(ADA[0]), "status")),
@@ -279,5 +336,5 @@ def result_of(step):
 
 
 if __name__ == "__main__":
-    steps = OBJECTS | SLASHES | ARCHIVES | IDENTITIES
+    steps = OBJECTS | SLASHES | ARCHIVES | CLEANUPS | IDENTITIES
     json.dump({name: result_of(step) for name, step in steps.items()}, sys.stdout)

@@ -114,10 +114,12 @@ async def respond_from_upload_region(
         body = b""
     refusals: list[S3Response] = []
     failed_region = ""
+    # A region that lacks the upload may also report success, so every region must get the abort.
+    asks_all = route.name == "AbortMultipartUpload" and context.settings.has_idempotent_aborts
     for region in regions:
         try:
             response = await _send_request(exchange, request, context, route, region, body)
-            if response.status not in _UPLOAD_MISSING_STATUSES:
+            if response.status not in _UPLOAD_MISSING_STATUSES and not asks_all:
                 return response
             refusals.append(response)
         except (OperatingError, ServiceUnavailable):
@@ -127,7 +129,13 @@ async def respond_from_upload_region(
     if failed_region:
         raise region_unreachable_error(failed_region)
     # Any other error comes from the region that has the upload.
-    return min(refusals, key=_is_no_such_upload)
+    return min(
+        refusals,
+        key=lambda each: (
+            _is_no_such_upload(each),
+            each.status == HTTPStatus.FORBIDDEN and asks_all,
+        ),
+    )
 
 
 async def _send_request(

@@ -257,5 +257,9 @@ async def complete_multipart_upload(request: S3Request, context: ServiceContext)
 async def abort_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
     """Aborts an upload and discards its parts."""
     bucket = await context.index.look_up(upload_bucket, request, "AbortMultipartUpload")
-    await abort_upload(context, requested_upload(request, bucket))
+    try:
+        await abort_upload(context, requested_upload(request, bucket))
+    except NoSuchUpload:
+        if not context.settings.has_idempotent_aborts:
+            raise
     return S3Response(_NO_CONTENT)

@@ -381,6 +381,25 @@ async def test_a_grant_for_a_prefix_allows_no_wider_filter(grant, prefix):
     assert await status_of(user.client, f"/photos?prefix={prefix}&{EVENTS}") == 403
 
 
+@pytest.mark.parametrize(
+    "statements",
+    [
+        [statement(), statement("s3:*", "photos//hr/*", "Deny")],
+        [OUTSIDE_HR | {"NotResource": "arn:aws:s3:::photos//hr/*"}],
+    ],
+)
+async def test_a_restriction_with_a_leading_slash_hides_the_stripped_keys(statements):
+    world = await new_world()
+    change = b'{"strip_leading_slashes": true}'
+    await world.root.request("PATCH", "/_admin/v1/buckets/photos/compatibility", change)
+    user = await user_below(world)
+    await user.may(*statements)
+    async with listening(user.client) as listener:
+        await world.put("/hr/dismissal", "/last")
+
+        assert await listener.until("photos/last") == ["photos/last"]
+
+
 async def test_a_deny_in_the_bucket_policy_hides_keys_from_the_owner():
     world = await new_world()
     denial = statement("s3:ListBucket", effect="Deny") | {"Principal": "*"}

@@ -229,6 +229,16 @@ def test_a_deny_of_subfolders_does_not_match_a_key_through_its_other_spelling(st
     assert app.request("PUT", "/data//top", b"x").code == "ok"
 
 
+@pytest.mark.parametrize(("is_lenient", "expected"), [(True, "ok"), (False, "NoSuchUpload")])
+def test_aborting_an_upload_that_has_ended_succeeds_only_as_in_minio(store, is_lenient, expected):
+    store.restart(has_idempotent_aborts=is_lenient)
+    upload_id = store.root.request("POST", "/data/a?uploads")["UploadId"]
+    assert store.root.request("DELETE", f"/data/a?uploadId={upload_id}").code == "ok"
+    for each in (upload_id, "an-ID-from-MinIO"):
+        assert store.root.request("DELETE", f"/data/a?uploadId={each}").code == expected
+    assert store.nobody.request("DELETE", f"/data/a?uploadId={upload_id}").code == "AccessDenied"
+
+
 def test_a_long_session_outlives_key_rotations_and_then_expires(store):
     app = store.user("app", reading(""))
     assert app.call("AssumeRole", DurationSeconds=_DAY_S).code == "ValidationError"

@@ -23,7 +23,12 @@ from rucket.config.cluster import ClusterSettings
 from rucket.config.console import ConsoleSettings
 from rucket.config.database import DatabaseSettings
 from rucket.config.declare import DeclareSettings
-from rucket.config.default_sizes import WORKERS_MAX, buffer_bytes, default_workers
+from rucket.config.default_sizes import (
+    WORKERS_MAX,
+    buffer_bytes,
+    default_workers,
+    requests_in_flight,
+)
 from rucket.config.events import EventSettings
 from rucket.config.geo import GeoSettings
 from rucket.config.notifications import NotificationSettings
@@ -230,6 +235,7 @@ class ServerSettings(Section):
         requests_in_flight_max: maximum concurrent requests per worker. Additional requests get 503
             SlowDown with ``Retry-After``. A single user can take 29/32 of them. The rest is kept
             for other users and administrators.
+            The default is lower if a worker has less than 1 GiB of the container's memory.
         max_body_size_bytes: maximum size of a request body. Larger bodies get 400 EntityTooLarge.
         body_memory_bytes_max: memory per worker for large uploads and erasure-coded downloads, in
             addition to a few hundred KiB per request. When it is exhausted, data is transferred in
@@ -304,9 +310,13 @@ class ServerSettings(Section):
 
     @model_validator(mode="after")
     def _fit_default_memory(self) -> Self:
-        if "body_memory_bytes_max" not in self.model_fields_set:
-            size_bytes = buffer_bytes(BODY_MEMORY_BYTES_MAX, self.workers)
-            object.__setattr__(self, "body_memory_bytes_max", size_bytes)  # The model is frozen.
+        fitters = {
+            "body_memory_bytes_max": buffer_bytes,
+            "requests_in_flight_max": requests_in_flight,
+        }
+        for name, fit in fitters.items():
+            if name not in self.model_fields_set:  # The model is frozen, so `setattr` would fail.
+                object.__setattr__(self, name, fit(getattr(self, name), self.workers))
         return self
 
     @model_validator(mode="after")

@@ -35,3 +35,13 @@ def test_only_the_defaults_follow_the_limits(
     server = ServerSettings(**given)
 
     assert (server.workers, server.body_memory_bytes_max) == (workers, body_mib * MIB)
+
+
+@pytest.mark.parametrize(
+    ("memory_mib", "given", "expected"),
+    [(128, {}, 64), (512, {}, 160), (4096, {}, 512), (512, {"requests_in_flight_max": 512}, 512)],
+)
+def test_a_small_container_serves_fewer_requests_at_once(monkeypatch, memory_mib, given, expected):
+    monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(1, memory_mib * MIB))
+
+    assert ServerSettings(**given).requests_in_flight_max == expected

@@ -57,6 +57,7 @@ TICK_S: Final = 0.1
 _LATE_S: Final = 0.05
 """A tick that is this late shows that requests are waiting for the event loop itself."""
 
+_COMPLETED_MIN: Final = 4
 _HOPELESS_WAIT_S: Final = 0.4
 _HOPELESS_WAITING_MIN: Final = 2 * HARMLESS_WAITING_MAX
 _HOPELESS_FACTOR: Final = 8
@@ -285,8 +286,12 @@ class AdmissionQueue:
         """Starts and ends shedding, and refuses the requests that have waited too long."""
         shedding = {user: end_s for user, end_s in self._shedding_until_s.items() if end_s >= now_s}
         self._shedding_until_s = shedding
-        harmless_max = SHEDDING_WAITING_MAX if shedding else HARMLESS_WAITING_MAX
-        is_overloaded = self._waiting_count > harmless_max
+        if shedding:
+            is_overloaded = self._waiting_count > SHEDDING_WAITING_MAX
+        else:
+            # If almost nothing completes, the started requests wait for clients or for a backend.
+            is_moving = self._completed_while_waiting >= _COMPLETED_MIN
+            is_overloaded = is_moving and self._waiting_count > HARMLESS_WAITING_MAX
         length_max = self._shedding_length_max()
         for user, queue in list(self._queues.items()):
             waited_s = now_s - queue[0].since_s

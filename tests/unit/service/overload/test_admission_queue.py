@@ -141,6 +141,17 @@ def test_slow_clients_and_a_stalled_backend_are_not_overload(gateway):
     assert max(gateway.served_s["ann"]) < 10.5
 
 
+def test_slow_clients_are_not_shed_while_their_arrival_keeps_a_starved_cpu_busy(gateway):
+    async def starve():
+        gateway.is_starved = True
+        await gateway.tasks.sleep(1.5)
+        gateway.is_starved = False
+
+    gateway.run(starve(), gateway.offer("ann", 600, 450, cpu_s=0, idle_s=10))
+
+    assert len(gateway.served_s["ann"]) == 450
+
+
 def test_long_transfers_do_not_block_the_same_users_other_requests(gateway):
     gateway.is_starved = True
     gateway.run(

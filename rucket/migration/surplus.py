@@ -22,6 +22,9 @@ _IAM_LISTINGS: Final[tuple[tuple[str, str, str, dict[str, str], str], ...]] = (
     ("group", "ListGroups", "GroupName", {}, "mc admin group rm ALIAS {}"),
     ("policy", "ListPolicies", "PolicyName", {"Scope": "Local"}, "mc admin policy rm ALIAS {}"),
 )
+_DELETE_POLICY: Final = "aws s3api delete-bucket-policy --bucket {}"
+"""`mc anonymous set none` would keep the statements of a custom policy."""
+
 _BUCKET_SETTINGS: Final = (
     ("lifecycle", "Rule", "mc ilm rule rm --all --force ALIAS/{}"),
     ("notification", "*", "mc event rm --force ALIAS/{}"),
@@ -57,7 +60,7 @@ class Surplus:
                 yield from self._check("bucket", name, "mc rb --force ALIAS/{}")
                 continue
             if find(f"/{name}", policy="") is not None:
-                yield from self._check("bucket policy", name, "mc anonymous set none ALIAS/{}")
+                yield from self._check("bucket policy", name, _DELETE_POLICY)
             for setting, path, command in _BUCKET_SETTINGS:
                 document = find(f"/{name}", **{setting: ""})
                 if document is not None and parse_xml(document).find(path) is not None:
@@ -69,7 +72,7 @@ class Surplus:
         if (kind, name) not in self._exported:
             note = (
                 "Rucket has this item, but the export does not. If it was deleted on MinIO, run "
-                f"`{command.format(name)}` with Rucket's alias."
+                f"`{command.format(name)}` against Rucket."
             )
             yield Item(kind, name, Status.SURPLUS, [note])
 

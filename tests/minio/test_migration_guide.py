@@ -278,10 +278,11 @@ def test_the_guide_moves_keys_settings_and_objects(tmp_path: Path, mc: Mc) -> No
         assert lock["Rule"]["DefaultRetention"] == {"Mode": "GOVERNANCE", "Days": 1}
 
         mc("admin", "user", "svcacct", "rm", "m", "reader")
-        mc("anonymous", "set", "none", "m/records")
+        mc("tag", "remove", "m/photos")
+        mc("quota", "clear", "m/photos")
         output = run(f"{compare.strip()} || test $? = 1")
-        assert "surplus: 2" in output
-        for command in re.findall(r"run `(mc .*)` with", output):
+        assert "surplus: 3" in output
+        for command in re.findall(r"run `(mc .*)` against", output):
             run(command.replace("ALIAS", "new"))
         assert "surplus: 0" in run(compare)
         assert "reader" not in {key for key, _ in _permissions(rucket.endpoint)}

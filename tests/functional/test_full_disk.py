@@ -284,3 +284,18 @@ def test_access_can_be_revoked_while_the_disk_is_full(tmp_path):
         iam.update_access_key(UserName="app", AccessKeyId=key["AccessKeyId"], Status="Inactive")
         with pytest.raises(ClientError, match="InvalidAccessKeyId"):
             app.get_object(Bucket="bucket", Key="key")
+
+
+@pytest.mark.slow
+def test_the_write_health_check_fails_while_the_disk_is_full(tmp_path):
+    with _small_device(tmp_path / "device", 64) as device, _server(tmp_path, device) as server:
+        assert server._is_healthy("cluster")
+
+        with (device / "ballast").open("wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(device).free - (6 << 20))
+        assert not server._is_healthy("cluster")
+        assert server._is_healthy("cluster/read")
+        assert server.is_ready()
+
+        (device / "ballast").unlink()
+        assert server._is_healthy("cluster")

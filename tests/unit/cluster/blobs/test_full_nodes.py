@@ -78,6 +78,7 @@ def test_replicas_go_to_the_nodes_with_free_space(tmp_path, full):
 
 
 @pytest.mark.parametrize("number", [0, 3])
+@pytest.mark.slow
 def test_a_blob_stays_erasure_coded_if_one_holder_is_full(tmp_path, full, number):
     with running_cluster(tmp_path, 5) as cluster:
         _set_full(cluster, full, number)
@@ -89,6 +90,7 @@ def test_a_blob_stays_erasure_coded_if_one_holder_is_full(tmp_path, full, number
         assert read(cluster.blobs[number], blob_id) == LARGE
 
 
+@pytest.mark.slow
 def test_a_node_is_avoided_only_for_blobs_that_do_not_fit(tmp_path):
     with running_cluster(tmp_path, 3) as cluster:
         peer = cluster.clients[0][1]
@@ -124,6 +126,7 @@ def test_a_skipped_local_replica_does_not_count_toward_the_quorum(tmp_path, full
         writer.abort()
 
 
+@pytest.mark.slow
 def test_writes_fail_and_nodes_are_not_writable_without_a_quorum_of_free_space(tmp_path, full):
     with running_cluster(tmp_path, 3) as cluster:
         backlog = ClusterRepairBacklog(cluster.members[0], NodeReport, dict, cluster.nodes[0].own)
@@ -139,6 +142,7 @@ def test_writes_fail_and_nodes_are_not_writable_without_a_quorum_of_free_space(t
             write(cluster.blobs[0], SMALL)
 
 
+@pytest.mark.slow
 def test_widening_starts_again_when_space_returns(tmp_path, full):
     with running_cluster(tmp_path, 5) as cluster:
         widening = WideningPolicy(cluster.members[0], Redundancy(), SystemClock(), 0, None)
@@ -151,6 +155,7 @@ def test_widening_starts_again_when_space_returns(tmp_path, full):
         assert widening.stable_period() not in (None, before)
 
 
+@pytest.mark.slow
 def test_the_space_of_a_peer_that_does_not_report_it_is_requested(tmp_path, monkeypatch):
     monkeypatch.setattr(replica_client, "USAGE_INTERVAL_S", 0.0)
     with running_cluster(tmp_path, 2) as cluster:

@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import AccessDenied, InvalidAccessKeyId, InvalidArgument, S3Error
+from rucket.model.errors import (
+    AccessDenied,
+    InvalidAccessKeyId,
+    InvalidArgument,
+    InvalidToken,
+    S3Error,
+)
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.notifications.live_events import LiveEvents, Subscription
 from rucket.service.overload.administrators import is_administrator
@@ -153,7 +159,7 @@ class _Stream:
         so that it reconnects. After other errors, a reconnection could succeed and hide a gap.
         """
         is_go = "minio-go/" in self._exchange.headers.get("user-agent", "")
-        is_revoked = isinstance(error, AccessDenied | InvalidAccessKeyId)
+        is_revoked = isinstance(error, AccessDenied | InvalidAccessKeyId | InvalidToken)
         field = "Reason" if is_go and (is_revoked or self.is_chunked) else "Err"
         line = msgspec.json.encode({"Records": None, field: f"{error.code}: {message_of(error)}"})
         return self._frame(line + b"\n") + (self._frame(b"") if is_go and is_revoked else b"")

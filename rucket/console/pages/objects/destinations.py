@@ -19,9 +19,9 @@ _ENTRIES_MAX: Final = 1000
 
 
 async def suggest_buckets(page: Page) -> Response:
-    """Returns the buckets in which the user can upload."""
+    """Returns the buckets in which the user can work. A read-only one may have writable folders."""
     locations = (await load_access(page.api, all_buckets=True)).locations
-    return page.json_response(sorted({each.bucket for each in locations if each.can_upload}))
+    return page.json_response(sorted({each.bucket for each in locations}))
 
 
 async def suggest_folders(page: Page) -> Response:

@@ -21,7 +21,7 @@ from loadtests.bench.program import Benchmark, log
 from loadtests.bench.results import Result, table_of
 from loadtests.bench.servers.deployment import READY_TIMEOUT_S, Deployment
 from loadtests.bench.servers.minio import Minio
-from loadtests.bench.servers.rucket import Rucket
+from loadtests.bench.servers.rucket import Rucket, Settings
 from loadtests.bench.store import Store
 from rucket_platform.clients.admin import AccessKeyPair
 from rucket_platform.reports.content import Cell, Verdict
@@ -86,7 +86,7 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         raise EndpointError("the benchmark needs two CPUs, one for the server and one for clients")
     prefix = ("taskset", "--cpu-list", str(server_cpu))
     programs = {"Rucket": None, **({"Baseline": options.baseline} if options.baseline else {})}
-    settings = {"server": {"workers": 1}, "logging": {"log_requests": False}}
+    settings: Settings = {"server": {"workers": 1}, "logging": {"log_requests": False}}
     found = {}
     with ProcessPoolExecutor(
         2, get_context("spawn"), os.sched_setaffinity, (0, client_cpus)

@@ -327,7 +327,8 @@ def _print_comparison(report: ComparisonReport) -> None:
 
 def _print_copy(report: BucketReport, *, is_preview: bool) -> None:
     for text, count in report.warnings.items():
-        typer.echo(printable(f"warning     {text} (versions: {count:,})."))
+        suffix = f" (versions: {count:,})" if count else ""
+        typer.echo(printable(f"warning     {text}{suffix}."))
     if report.error:
         typer.echo(printable(f"error       {report.error}"))
     typer.echo(

@@ -159,7 +159,12 @@ class ChangeResult(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class StoredVersion(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A version in the destination. `is_imported` is set if the bucket's import created it."""
+    """A version in the destination.
+
+    Attributes:
+        is_imported: Whether the bucket's import created the version.
+        has_misleading_etag: Whether clients would take the ETag for a digest that it may not be.
+    """
 
     key: str
     version_id: str
@@ -172,6 +177,7 @@ class StoredVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     tags: dict[str, str] = {}
     retention: Retention | None = None
     legal_hold: bool | None = None
+    has_misleading_etag: bool = False
 
 
 class StoredVersions(msgspec.Struct, frozen=True):

@@ -42,6 +42,7 @@ class Changes:
     Attributes:
         encrypted_count: The copied versions that the source stores encrypted.
         damage: Needs an `offer` of each listed version, to recognize damaged versions.
+        on_failure: Receives the key and ID of each version that fails or is deferred.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class Changes:
         self.encrypted_count = 0
         self.damage = Damage(source)
         self.checks = self._transfers.checks
+        self.on_failure: Callable[[str, str], None] = lambda *_: None
 
     def fail(
         self, version: Listed | StoredVersion | Change, reason: str, *, is_permanent: bool
@@ -74,6 +76,7 @@ class Changes:
             self._report,
             Problem(version.key, version.version_id, reason, is_permanent),
         )
+        self.on_failure(version.key, version.version_id)
         report.failed += 1
         report.failed_permanently += is_permanent
         if len(report.problems) < PROBLEMS_KEPT:
@@ -89,6 +92,7 @@ class Changes:
             if self._options.finishes:
                 self.fail(version, str(error), is_permanent=True)
             else:
+                self.on_failure(version.key, version.version_id)
                 self._report.deferred += 1
         except (UncopyableError, RejectedError) as error:
             if isinstance(error, RejectedError) and error.code in _FATAL_CODES:

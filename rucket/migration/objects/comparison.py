@@ -6,17 +6,21 @@ fault, and only the operator can decide which versions to add.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
+from rucket.migration.objects.caveats import MISLEADING_ETAGS, listing_caveats, warn_about_copies
 from rucket.migration.objects.changes import Changes
+from rucket.migration.objects.connection import RejectedError
 from rucket.migration.objects.inventory import open_inventory
 from rucket.migration.objects.listing import Listed
-from rucket.migration.objects.passes import ORDER_MARGIN_MS, hidden_objects_warning
+from rucket.migration.objects.passes import ORDER_MARGIN_MS
+from rucket.migration.objects.preparation import check_distinct, check_locks
 from rucket.migration.objects.report import PROBLEMS_KEPT, BucketReport
-from rucket.migration.objects.source import SourceBucket
+from rucket.migration.objects.source import ChangedError, SourceBucket
 from rucket.migration.objects.source_listing import SourceListing
 from rucket.migration.objects.survey import Survey
 from rucket.migration.objects.target import TargetBucket
@@ -94,16 +98,17 @@ class BucketComparison:
         try:
             await self._load_state()
             with open_inventory() as inventory:
+                report.warnings += await self._inspect()
                 await self._list(inventory)
+                report.only_in_rucket = await self._confirm_unlisted(inventory)
                 for difference in self._differences(inventory, report):
                     if len(report.differences) < PROBLEMS_KEPT:
                         report.differences.append(difference)
                     self._on_difference(difference)
-                report.only_in_rucket = sum(1 for _ in inventory.unlisted())
         except OperatingError as error:
             report.error = str(error)
         else:
-            report.warnings += filter(None, [hidden_objects_warning(self._source)])
+            report.warnings += listing_caveats(self._source, self._job.options)
         return report
 
     async def copy(self, selection: Iterable[tuple[str, str | None]]) -> BucketReport:
@@ -117,6 +122,8 @@ class BucketComparison:
         changes = Changes(self._source, target, job.options, job.observer, report)
         try:
             await self._begin_additions()
+            await self._inspect()
+            await check_locks(self._source, target, job.options)
             with open_inventory() as inventory:
                 inventory.select(selection)
                 await self._list(inventory)
@@ -129,6 +136,9 @@ class BucketComparison:
                     inventory.clear_stored()
                     await self._list_stored(inventory)
                 await self._copy_all(self._older_versions(inventory, changes), changes)
+            await warn_about_copies(
+                self._source, target, job.options, report, changes.encrypted_count
+            )
         except OperatingError as error:
             report.error = str(error)
             if "import into this bucket is" in report.error:
@@ -148,13 +158,34 @@ class BucketComparison:
             )
         target.state = msgspec.structs.replace(target.state, pass_id=ADDITIONS)
 
+    async def _inspect(self) -> list[str]:
+        await self._listing.inspect()
+        return await check_distinct(self._source, self._target)
+
     async def _list(self, inventory: Inventory) -> None:
         job = self._job
-        await self._listing.inspect()
         survey = Survey(self._listing, inventory.views, job.options, job.observer, is_strict=True)
         job.observer.begin_stage(f"Listing {self._source.name}")
         await run_all(job.source.tasks, survey.list_first, lambda: self._list_stored(inventory))
         await survey.cross_check()
+
+    async def _confirm_unlisted(self, inventory: Inventory) -> int:
+        """Counts the imported versions that the source has deleted.
+
+        If the source still serves such a version, its listings may omit other versions too.
+        """
+        job, count = self._job, 0
+
+        async def check(version: StoredVersion) -> None:
+            nonlocal count
+            with suppress(ChangedError, RejectedError):
+                if await self._listing.is_absent(version):
+                    count += 1
+                    return
+            inventory.views.add_unsettled(version.key, "an unlisted version may still exist")
+
+        await drain(job.source.tasks, inventory.unlisted(), check, job.options.concurrency)
+        return count
 
     async def _list_stored(self, inventory: Inventory) -> None:
         prefix = self._job.options.prefix
@@ -174,9 +205,13 @@ class BucketComparison:
                 yield self._describe(pair.listed, "missing")
             elif _has_same_content(pair):
                 report.equal += 1
+                if pair.stored.has_misleading_etag and MISLEADING_ETAGS not in report.warnings:
+                    report.warnings.append(MISLEADING_ETAGS)
             else:
                 report.different += 1
                 yield self._describe(pair.listed, "different")
+        for twin in inventory.views.twins():
+            inventory.views.add_unsettled(twin.key, "several objects have the same key and ID")
         for key, _ in inventory.views.unsettled():
             report.unknown += 1
             yield Difference(self._target.name, key, "", "unknown")

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import apsw
 import msgspec
 
+from rucket.migration.objects.listing import NULL_VERSION
 from rucket.migration.objects.views import COLUMNS, Views, decode_row
 from rucket.model.errors import OperatingError
 from rucket.model.imports import OPAQUE_ETAG_SUFFIX, StoredVersion
@@ -32,6 +33,7 @@ _SCHEMA: Final = """
 PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -16384;
 CREATE TABLE stored (key, id, is_imported, entry, PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE absent (entry);
+CREATE TABLE failed (key, id, PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE selected (key, id, PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE deselected (key PRIMARY KEY, id) WITHOUT ROWID;
 BEGIN;
@@ -54,6 +56,10 @@ AND NOT EXISTS (SELECT 1 FROM listed WHERE key = stored.key AND id = stored.id)
 """
 _NOT_IMPORTED: Final = """
 SELECT entry, key IN (SELECT key FROM listed) FROM stored WHERE NOT is_imported
+"""
+_FAILED_WITH_CONTENT: Final = """
+SELECT 1 FROM failed JOIN listed USING (key, id) WHERE key = ? AND etag = ?
+AND NOT EXISTS (SELECT 1 FROM stored WHERE key = failed.key AND id = failed.id)
 """
 _ANY_ID: Final = "*"
 _IS_SELECTED: Final = """
@@ -178,6 +184,17 @@ class Inventory:
     def absent(self) -> Iterator[StoredVersion]:
         """Yields the versions that were passed to `add_absent`."""
         return (_decode_stored(entry) for (entry,) in self._rows("SELECT entry FROM absent"))
+
+    def add_failed(self, key: str, version_id: str) -> None:
+        """Records a version that the pass could not copy."""
+        self._database.execute("INSERT OR IGNORE INTO failed VALUES (?, ?)", (key, version_id))
+
+    def is_only_copy(self, version: StoredVersion) -> bool:
+        """Returns whether a null version from --current-only stands in for a failed version."""
+        etags = {version.etag, version.etag.removesuffix(OPAQUE_ETAG_SUFFIX)}
+        return version.version_id == NULL_VERSION and any(
+            list(self._rows(_FAILED_WITH_CONTENT, version.key, etag)) for etag in etags
+        )
 
     def _rows(self, query: str, *parameters: bool | str) -> Iterator[Any]:
         return self._database.execute(query, parameters)

@@ -9,9 +9,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
-from urllib.parse import urlsplit
 
 from rucket.migration.objects.bucket_losses import bucket_losses
+from rucket.migration.objects.caveats import (
+    HIDDEN_OBJECTS,
+    MISLEADING_ETAGS,
+    listing_caveats,
+    warn_about_copies,
+)
 from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import uncovered_buckets, uncovered_report
@@ -40,7 +45,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 ORDER_MARGIN_MS: Final = 1000
-_HIDDEN_OBJECTS: Final = '"Hidden objects" in the guide "Moving from MinIO"'
 _CHANGED: Final = f"the source's listing changed during the last pass. {STOP_WRITERS}"
 
 
@@ -72,6 +76,8 @@ class ObjectImport:
                 await each.attempt(each.repeat)
             for each in passes:
                 await each.attempt(each.confirm)
+                if each.is_doubtful and not each.report.error:
+                    each.report.error = _CHANGED
         uncovered = await self._uncovered(buckets) if is_whole_store else []
         unfinished = [each for each in passes if not each.report.finished]
         if not uncovered and all(each.report.confirmed is not None for each in unfinished):
@@ -219,6 +225,8 @@ class _BucketPass:
         report.versions = report.delete_markers = report.size_bytes = report.rechecked = 0
         report.failed = report.failed_permanently = 0
         report.problems.clear()
+        report.warnings.pop(MISLEADING_ETAGS, None)
+        self._changes.on_failure = inventory.add_failed
         report.disputed_keys = inventory.views.disputed_count()
         self._report_unsettled(inventory)
         self._report_other_writers(inventory)
@@ -258,6 +266,12 @@ class _BucketPass:
                 self._changes.fail(Listed(key, "unknown", 0), text, is_permanent=False)
             else:
                 self.report.deferred += 1
+        for twin in inventory.views.twins():
+            reason = (
+                "the source lists different objects with the same key and ID, and only one can be "
+                "copied. Check whether the source or a proxy alters keys or version IDs"
+            )
+            self._changes.fail(twin, reason, is_permanent=True)
 
     def _report_other_writers(self, inventory: Inventory) -> None:
         for version, is_conflict in inventory.not_imported():
@@ -292,6 +306,8 @@ class _BucketPass:
                         report.warn(
                             "Locked copies keep a date that the source has changed since", 1
                         )
+                    if pair.stored is not None and pair.stored.has_misleading_etag:
+                        report.warn(MISLEADING_ETAGS, 1)
                     recheck_count += not listed.is_delete_marker
                 elif pair.needs_copy:
                     copy_count += 1
@@ -343,7 +359,7 @@ class _BucketPass:
                 if other := inventory.listed_ancestor(version.key):
                     raise UncopyableError(
                         f"the source no longer lists this key, because the key {other!r} hides "
-                        f"it. The copy was kept, but may be outdated. See {_HIDDEN_OBJECTS}"
+                        f"it. The copy was kept, but may be outdated. See {HIDDEN_OBJECTS}"
                     )
                 raise OperatingError(
                     f"the source's listing is incomplete: it omits version "
@@ -358,7 +374,8 @@ class _BucketPass:
                 inventory.unlisted(), lambda each: changes.attempt(each, lambda: check(each))
             )
         self._observer.begin_stage(f"Removing from {report.destination}", count)
-        await self._for_each(inventory.absent(), changes.remove)
+        removable = (each for each in inventory.absent() if not inventory.is_only_copy(each))
+        await self._for_each(removable, changes.remove)
         return count
 
     async def _for_each(self, items: Iterator[T], work: Callable[[T], Awaitable[None]]) -> None:
@@ -370,27 +387,12 @@ class _BucketPass:
         await self._changes.flush()
 
     async def _add_warnings(self) -> None:
-        source, options, encrypted_count = (
-            self._source,
-            self._options,
-            self._changes.encrypted_count,
+        source, options = self._source, self._options
+        for text in listing_caveats(source, options):
+            self.report.warn(text)
+        await warn_about_copies(
+            source, self._target, options, self.report, self._changes.encrypted_count
         )
-        for applies, text in (
-            (
-                not (source.lists_versions or options.is_current_only),
-                "The source lists only the current objects",
-            ),
-            (options.is_current_only, "Noncurrent versions and version IDs were not copied"),
-            (bool(options.prefix), f"The pass covers only keys that start with {options.prefix!r}"),
-            (not source.supports_tags, "The source does not support tags"),
-            (options.skips_tags, "Tags were neither copied nor compared"),
-            (options.skips_locks, "Retention and legal holds were neither copied nor compared"),
-            (options.skips_annotations, "Annotations were neither copied nor looked for"),
-        ):
-            if applies:
-                self.report.warn(text)
-        if warning := hidden_objects_warning(source):
-            self.report.warn(warning)
         if options.is_dry_run:
             for text in await bucket_losses(source, self._target):
                 self.report.warn(text)
@@ -400,11 +402,12 @@ class _BucketPass:
                 f"Versioning is {source.versioning} in the source, but {opposite} in Rucket. "
                 "Check this setting before you switch the applications"
             )
-        if encrypted_count and not await self._target.has_setting("encryption", b"<SSEAlgorithm>"):
+        if source.omitted_versioning == "Enabled" and not await self._target.has_setting(
+            "versioning", b">Enabled<"
+        ):
             self.report.warn(
-                "Encrypted versions are stored unencrypted, because Rucket's bucket has no "
-                "default encryption",
-                encrypted_count,
+                "Versioning is Enabled in the source, but not in Rucket. Check this setting before "
+                "you switch the applications"
             )
 
     async def _compare_again(self, inventory: Inventory, equal_count: int, kept_count: int) -> None:
@@ -421,19 +424,6 @@ class _BucketPass:
                 f"versions in Rucket, instead of {equal_count:,} and {kept_count:,}. Run the "
                 "command again"
             )
-
-
-def hidden_objects_warning(source: SourceBucket) -> str:
-    """Returns the warning about unlisted objects, unless the source is known to have none."""
-    if not source.is_minio and (urlsplit(source.connection.url).hostname or "").endswith(
-        ".amazonaws.com"
-    ):
-        return ""
-    store = "MinIO does" if source.is_minio else "a store that is based on MinIO does"
-    return (
-        f"If the keys a and a/b both exist, {store} not list a/b, which is then not copied. See "
-        f"{_HIDDEN_OBJECTS}"
-    )
 
 
 def _check_scope(version: StoredVersion, options: Options) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.migration.objects.connection import RejectedError
+import msgspec
+
+from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import vanished_advice
 from rucket.model.errors import OperatingError
-from rucket.model.imports import BucketModes, ImportControl
+from rucket.model.imports import BucketModes, ImportControl, ImportState
 
 if TYPE_CHECKING:
     from rucket.migration.objects.report import BucketReport, Options
@@ -15,6 +17,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.source_listing import SourceListing
     from rucket.migration.objects.target import TargetBucket
 
+_IMPORT_ACTION: Final = "admin:ImportObjects"
 _MALFORMED: Final = "The import request is malformed"
 
 
@@ -40,12 +43,11 @@ async def begin_pass(
         if error.code == "NoSuchBucket" and target.state.phase == "running":
             raise OperatingError(f"{vanished_advice(target.name)} ({error})") from error
         raise
+    for text in await check_distinct(source, target):
+        report.warn(text)
     needs_locks = bool(source.has_locks) and not options.skips_locks
-    if exists and needs_locks and not await target.has_setting("object-lock", b">Enabled<"):
-        raise OperatingError(
-            "Object Lock is enabled in the source, but not in Rucket's bucket. Enable it, or "
-            "pass --skip-locks"
-        )
+    if exists:
+        await check_locks(source, target, options)
     modes = None
     if target.state.phase == "none" and not is_used:
         modes = _modes(source, options, is_new=not exists)
@@ -62,6 +64,43 @@ async def begin_pass(
         await target.create(has_locks=needs_locks)
     await _begin(target, identity, modes)
     return True
+
+
+async def check_distinct(source: SourceBucket, target: TargetBucket) -> list[str]:
+    """Refuses to compare a bucket with itself, after the source's address has moved to Rucket.
+
+    Returns a warning if the source is a Rucket server that does not reveal its imports.
+    """
+    if target.state.phase == "none":
+        return []
+    connection, query = source.connection, {"x-rucket-import": "", "max-keys": "0"}
+    try:
+        response = await connection.call("GET", source.name, query, is_brief=True)
+        state = msgspec.json.decode(response.body, type=ImportState)
+    except RejectedError as error:
+        warning = (
+            f"The source is a Rucket server too. Check that {connection.url} does not route to the "
+            "destination, which would then be compared with itself"
+        )
+        return [warning] if _IMPORT_ACTION in str(error) else []
+    except (TransientError, msgspec.DecodeError, UnicodeError):
+        return []
+    if (state.source, state.started_ms) == (target.state.source, target.state.started_ms):
+        raise OperatingError(
+            f"{connection.url} routes to Rucket, so the bucket would be compared with itself. Use "
+            "an address that still reaches the old store"
+        )
+    return []
+
+
+async def check_locks(source: SourceBucket, target: TargetBucket, options: Options) -> None:
+    """Refuses an existing bucket that cannot keep the source's locks."""
+    needs_locks = source.has_locks and not options.skips_locks
+    if needs_locks and not await target.has_setting("object-lock", b">Enabled<"):
+        raise OperatingError(
+            "Object Lock is enabled in the source, but not in Rucket's bucket. Enable it, or "
+            "pass --skip-locks"
+        )
 
 
 def _check_state(target: TargetBucket, identity: str) -> None:

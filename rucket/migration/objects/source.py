@@ -55,6 +55,7 @@ class SourceBucket:
 
     Attributes:
         versioning: ``Enabled``, ``Suspended``, an empty string, or None if it is unknown.
+        omitted_versioning: The status that --current-only has cleared from `versioning`.
         has_locks: Whether Object Lock is enabled, or None if it is unknown.
         is_minio: Whether the store has responded to a probe as only MinIO does.
     """
@@ -63,6 +64,7 @@ class SourceBucket:
         self.connection = connection
         self.name = name
         self.versioning: str | None = None
+        self.omitted_versioning: str | None = None
         self.has_locks: bool | None = None
         self.has_version_ids = False
         self.lists_versions = True

@@ -79,6 +79,9 @@ async def list_buckets(connection: S3Connection) -> list[str]:
         new = {each.get("Name", "") for each in nested_fields(page, "Buckets", "Bucket")} - names
         names |= new
         token = fields_of(page).get("ContinuationToken")
+        if not token and query and len(new) == int(_BUCKETS_PER_PAGE) == len(names):
+            query = {}  # The store may have applied the limit without providing a token.
+            continue
         if not token:
             return sorted(names - {""})
         if not new:
@@ -113,6 +116,7 @@ class SourceListing:
         lock = await self._setting("object-lock", "ObjectLockEnabled")
         source.has_locks = None if lock is None and source.versioning != "" else lock == "Enabled"
         if self._options.is_current_only:
+            source.omitted_versioning = source.versioning
             source.versioning, source.lists_versions = "", False
         await run_all(self._connection.tasks, self._probe_versions, self._probe_minio)
 
@@ -221,14 +225,15 @@ class SourceListing:
             return await self.page(walk.prefix, count // 2, {}, is_current=walk.is_current)
         return page
 
-    async def current_etag(self, key: str, *, is_empty: bool) -> str | None:
+    async def current_etag(self, key: str, *, is_empty: bool, is_brief: bool = False) -> str | None:
         """Reads a key without a version ID. Returns None if the source reports that it is absent.
 
         The request is a GET, because a response to HEAD has no error code. Any proxy or missing
         bucket could cause its status 404.
         """
+        path = f"{self.source.name}/{key}"
         try:
-            headers = await self._read(f"{self.source.name}/{key}", {}, is_empty=is_empty)
+            headers = await self._read(path, {}, is_empty=is_empty, is_brief=is_brief)
         except RejectedError as error:
             if error.status == HTTPStatus.NOT_FOUND and error.code in ABSENT_CODES:
                 return None
@@ -236,10 +241,13 @@ class SourceListing:
         return bare_etag(headers.get("etag", ""))
 
     async def _read(
-        self, path: str, query: Mapping[str, str], *, is_empty: bool
+        self, path: str, query: Mapping[str, str], *, is_empty: bool, is_brief: bool = False
     ) -> Mapping[str, str]:
-        connection, headers = self._connection, {} if is_empty else {"range": "bytes=0-0"}
-        response = await connection.retry(lambda: connection.open("GET", path, query, headers))
+        # nginx closes the connection if it must decompress a range.
+        headers = {} if is_empty else {"range": "bytes=0-0", "accept-encoding": "gzip"}
+        response = await self._connection.retry(
+            lambda: self._connection.open("GET", path, query, headers), is_brief=is_brief
+        )
         response.close()
         return response.headers
 

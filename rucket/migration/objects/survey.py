@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 STOP_WRITERS: Final = "Stop all writers and the source's lifecycle rules, and run the command again"
 _BEFORE_SLASH: Final = frozenset(map(chr, range(ord(" "), ord("/"))))
 _SIBLINGS_PER_PROBE: Final = 50
+_UNREADABLE: Final = ""
 _VERSION_ID_CHARACTERS_MAX: Final = 255
 
 
@@ -222,6 +223,20 @@ class Survey:
                     f"the source has more keys after the end of its listing at {key!r}. "
                     f"{STOP_WRITERS}"
                 )
+            if await self._ends_early(View.FIRST, key):
+                self._views.dispute(key)
+
+    async def _ends_early(self, view: View, key: str) -> bool:
+        """Returns whether the source has more versions after the end of a key's history."""
+        last = self._views.last_entry(view, key)
+        if last is None or not self._listing.is_versioned:
+            return False
+        marker = {"key-marker": key, "version-id-marker": last.version_id}
+        try:
+            page = await self._listing.page(key, PAGE_SIZE, marker)
+        except RejectedError:
+            return False  # A store need not accept a marker that it has not issued.
+        return any(each.key == key and not self._views.has(view, each) for each in page.entries)
 
     def _note_gap(self, omitted: Listed, is_inside_key: bool) -> None:  # noqa: FBT001 -- a callback
         self._views.dispute(omitted.key)
@@ -231,14 +246,22 @@ class Survey:
                 "other keys too. Stop all writers, or try another --page-size"
             )
 
+    async def _readable_etag(self, key: str, *, is_empty: bool) -> str | None:
+        """A key that cannot be read stays in the inventory, so that its copy names the error."""
+        try:
+            return await self._listing.current_etag(key, is_empty=is_empty, is_brief=True)
+        except RejectedError:
+            return _UNREADABLE
+        except TransientError as error:
+            if error.status:
+                return _UNREADABLE
+        return await self._listing.current_etag(key, is_empty=is_empty)
+
     async def _settle_object(self, key: str) -> None:
         views = self._views
         candidates = [entry for view in View for entry in views.entries(view, key)]
         is_empty = not all(each.size_bytes for each in candidates)
-        try:
-            etag = await self._listing.current_etag(key, is_empty=is_empty)
-        except RejectedError:
-            etag = ""  # The object stays in the inventory, so the copy names the error.
+        etag = await self._readable_etag(key, is_empty=is_empty)
         matching = [each for each in candidates if each.etag == etag]
         if etag is not None and not matching:
             if len({(each.size_bytes, each.etag) for each in candidates}) > 1:
@@ -261,6 +284,8 @@ class Survey:
         if complete is None:
             raise _UnsettledError("no listing has all of the key's versions")
         views.adopt(complete, key)
+        if await self._ends_early(View.FIRST, key):
+            raise _UnsettledError("every listing ends before the key's oldest version")
 
     async def _settle_current(self, key: str) -> None:
         """Checks the settled history against ListObjectsV2."""
@@ -273,7 +298,8 @@ class Survey:
         expected = None if latest is None or latest.is_delete_marker else latest.etag
         if latest is not None and expected == (shown and shown.etag):
             return
-        if await self._listing.current_etag(key, is_empty=True) != expected:
+        etag = await self._readable_etag(key, is_empty=True)
+        if etag != expected and not (etag == _UNREADABLE and shown is None and expected):
             raise _UnsettledError("the listed versions do not match the key's current object")
         if expected is None:
             views.clear(View.CURRENT, key)

@@ -56,7 +56,8 @@ _SCHEMA: Final = (
         f'CREATE TABLE "{view}" ({COLUMNS}, position, PRIMARY KEY (key, id)) WITHOUT ROWID;'
         for view in View
     )
-    + """
+    + f"""
+CREATE TABLE twins ({COLUMNS}, PRIMARY KEY (key, id)) WITHOUT ROWID;
 CREATE TABLE disputed (key PRIMARY KEY) WITHOUT ROWID;
 CREATE TABLE unsettled (key PRIMARY KEY, reason) WITHOUT ROWID;
 CREATE TABLE folders (name UNIQUE);
@@ -67,6 +68,11 @@ _SAME_OBJECT: Final = "a.key = b.key AND a.size = b.size AND a.etag = b.etag"
 _IS_OBJECT: Final = "{0}.is_latest AND NOT {0}.is_marker"
 _IS_ADDED: Final = f"(is_marker AND id GLOB '{ADDED_MARKER_PREFIX}*')"
 _VERSION_VIEWS: Final = (View.OWN, View.FIRST, View.OVERLAPPING, View.SHIFTED, View.SIBLINGS)
+
+_ADD_TWIN: Final = """
+INSERT OR IGNORE INTO twins SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 FROM listed
+WHERE key = ?1 AND id = ?2 AND (is_marker, size, etag) != (?5, ?6, ?7)
+"""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -100,7 +106,24 @@ class Views:
             [(*msgspec.structs.astuple(each), n) for n, each in enumerate(page, self._position)],
         )
         self._position += len(page)
-        return self._database.total_changes() - before
+        new_count = self._database.total_changes() - before
+        if view is View.FIRST and new_count < len(page):
+            self._database.executemany(_ADD_TWIN, [msgspec.structs.astuple(each) for each in page])
+        return new_count
+
+    def twins(self) -> Iterator[Listed]:
+        """Yields the entries that the first listing has dropped, because their name was taken."""
+        return map(decode_row, self._database.execute(f"SELECT {COLUMNS} FROM twins"))
+
+    def last_entry(self, view: View, key: str) -> Listed | None:
+        """Returns the entry of a key that a view has received last."""
+        query = f'SELECT {COLUMNS} FROM "{view}" WHERE key = ? ORDER BY position DESC LIMIT 1'
+        return next(map(decode_row, self._database.execute(query, (key,)).fetchall()), None)
+
+    def has(self, view: View, version: Listed) -> bool:
+        """Returns whether a view has an entry with a version's key and ID."""
+        query = f'SELECT 1 FROM "{view}" WHERE key = ? AND id = ?'
+        return self._database.execute(query, (version.key, version.version_id)).get is not None
 
     def versions_digest(self, view: View) -> bytes:
         """Returns a digest of all entries that a view has received from the source."""

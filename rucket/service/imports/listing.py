@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import base64
+import re
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encryption import hides_content
 from rucket.model.errors import InvalidArgument
 from rucket.model.imported_ids import is_imported_from, modified_ms
 from rucket.model.imports import StoredVersion, StoredVersions, import_of
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 VERSIONS_PER_PAGE: Final = 1000
+_PLAIN_MD5: Final = re.compile("[0-9a-f]{32}")
 
 
 async def stored_versions(
@@ -65,4 +68,7 @@ def _describe(entry: ListedVersion, source: str) -> StoredVersion:
         metadata.tags,
         metadata.retention,
         metadata.legal_hold if metadata.had_legal_hold else None,
+        # An import stores streams for every ETag that it has not computed from the data.
+        bool(metadata.streams and _PLAIN_MD5.fullmatch(metadata.etag))
+        and not hides_content(metadata.encryption),
     )

@@ -2,7 +2,9 @@
 
 import pytest
 
+from rucket.migration.objects.caveats import MISLEADING_ETAGS
 from rucket.migration.objects.comparison import BucketComparison
+from tests.unit.migration.objects.stores import error
 
 
 async def _finish_without(stores, *omitted):
@@ -102,3 +104,73 @@ async def test_a_running_import_accepts_no_selected_versions(stores):
     comparison = BucketComparison(stores.job(), "data", "data", lambda _: None)
 
     assert "rucket import objects" in (await comparison.copy([("a", None)])).error
+
+
+async def test_a_comparison_refuses_a_source_address_that_now_routes_to_rucket(stores):
+    stores.source.put("kept")
+    await _finish_without(stores, stores.source.put("omitted"))
+    stores.source.handle = stores._handle
+
+    assert "routes to Rucket" in (await _compare(stores)).error
+
+
+async def test_a_comparison_distrusts_listings_that_omit_an_existing_version(stores):
+    source = stores.source
+    for key in ("a", "b"):
+        source.put(key)
+    await _finish_without(stores, source.put("c"))
+    source.arrange = lambda versions: [each for each in versions if each.key == "a"]
+    report = await _compare(stores)
+
+    assert [(each.key, each.status) for each in report.differences] == [("b", "unknown")]
+    assert (report.unknown, report.only_in_rucket) == (1, 0)
+
+
+async def test_a_comparison_says_which_part_of_the_bucket_it_covers(stores):
+    stores.source.is_versioned = False
+    stores.source.put("a")
+    await _finish_without(stores)
+    job = stores.job(is_dry_run=True, prefix="a")
+    report = await BucketComparison(job, "data", "data", lambda _: None).compare()
+
+    assert any("only the current objects" in each for each in report.warnings)
+    assert any("start with 'a'" in each for each in report.warnings)
+
+
+@pytest.mark.parametrize("is_dry_run", [False, True])
+async def test_adding_versions_names_what_the_copies_lose(stores, is_dry_run):
+    source = stores.source
+    source.put("kept")
+    encrypted = source.put("a", headers={"x-amz-server-side-encryption": "AES256"})
+    await _finish_without(stores, encrypted)
+    job = stores.job(is_dry_run=is_dry_run, skips_locks=True)
+    report = await BucketComparison(job, "data", "data", lambda _: None).copy([("a", None)])
+
+    assert any("stored unencrypted" in each for each in report.warnings)
+    assert any("legal holds were neither copied" in each for each in report.warnings)
+
+
+async def test_a_preview_refuses_a_locked_source_if_rucket_cannot_lock(stores):
+    source = stores.source
+    source.put("kept")
+    await _finish_without(stores, source.put("a"))
+    lock = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"
+    source.alter = lambda _, query, __: (
+        (200, {}, lock + b"</ObjectLockConfiguration>")
+        if "object-lock" in query
+        else query.keys() & {"retention", "legal-hold"} and error(404, "NoSuchObjectLegalHold")
+    )
+    comparison = BucketComparison(stores.job(is_dry_run=True), "data", "data", lambda _: None)
+
+    assert "--skip-locks" in (await comparison.copy([("a", None)])).error
+
+
+async def test_etags_that_an_earlier_release_kept_without_their_encryption_are_named(stores):
+    stores.source.put("plain")
+    version = stores.source.put("a", etag="f" * 32)
+    await stores.run(has_opaque_etags=True)
+    version.headers["x-amz-server-side-encryption"] = "aws:kms"
+    report = await stores.run(finishes=True)
+
+    assert report.warnings[MISLEADING_ETAGS] == 1
+    assert MISLEADING_ETAGS in (await _compare(stores)).warnings

@@ -9,9 +9,8 @@ async def test_the_estimate_matches_the_last_pass(stores, rechecks):
         stores.source.put(f"{number:02}")
 
     def take_time(_, query, __):
-        stores.clock.now_ms += (
-            1000 if query.get("max-keys", "1") != "1" else 200 * ("tagging" in query)
-        )
+        is_page = 1 < int(query.get("max-keys", 0)) <= 8  # The probes do not grow with the bucket.
+        stores.clock.now_ms += 1000 if is_page else 200 * ("tagging" in query)
 
     stores.source.alter = take_time
     options = {"page_size": 8, "concurrency": 2}

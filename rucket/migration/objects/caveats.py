@@ -1,0 +1,62 @@
+"""The warnings about a whole bucket that passes, comparisons and additions share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+if TYPE_CHECKING:
+    from rucket.migration.objects.report import BucketReport, Options
+    from rucket.migration.objects.source import SourceBucket
+    from rucket.migration.objects.target import TargetBucket
+
+HIDDEN_OBJECTS: Final = '"Hidden objects" in the guide "Moving from MinIO"'
+MISLEADING_ETAGS: Final = (
+    "Some copies have an ETag that resembles an MD5 digest but may not be one, as when an earlier "
+    "release has imported SSE-KMS objects. Clients that verify downloads reject such copies until "
+    "you upload them again"
+)
+
+
+def listing_caveats(source: SourceBucket, options: Options) -> list[str]:
+    """Returns what the source's listings leave out."""
+    caveats = []
+    if options.is_current_only:
+        caveats.append("Noncurrent versions and version IDs were not copied")
+    elif not source.lists_versions:
+        caveats.append("The source lists only the current objects")
+    if options.prefix:
+        caveats.append(f"The pass covers only keys that start with {options.prefix!r}")
+    if source.is_minio or not (urlsplit(source.connection.url).hostname or "").endswith(
+        ".amazonaws.com"
+    ):
+        store = "MinIO does" if source.is_minio else "a store that is based on MinIO does"
+        caveats.append(
+            f"If the keys a and a/b both exist, {store} not list a/b, which is then not copied. "
+            f"See {HIDDEN_OBJECTS}"
+        )
+    return caveats
+
+
+async def warn_about_copies(
+    source: SourceBucket,
+    target: TargetBucket,
+    options: Options,
+    report: BucketReport,
+    encrypted_count: int,
+) -> None:
+    """Reports what the copies lack because of the options or the settings of either bucket."""
+    for applies, text in (
+        (not source.supports_tags, "The source does not support tags"),
+        (options.skips_tags, "Tags were neither copied nor compared"),
+        (options.skips_locks, "Retention and legal holds were neither copied nor compared"),
+        (options.skips_annotations, "Annotations were neither copied nor looked for"),
+    ):
+        if applies:
+            report.warn(text)
+    if encrypted_count and not await target.has_setting("encryption", b"<SSEAlgorithm>"):
+        report.warn(
+            "Encrypted versions are stored unencrypted, because Rucket's bucket has no "
+            "default encryption",
+            encrypted_count,
+        )

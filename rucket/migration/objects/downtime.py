@@ -52,7 +52,7 @@ class Downtime:
         report, seconds = self._report, self._seconds
         listing_s = seconds["listing"] + seconds["confirmation"]
         if has_bucket:
-            # The last pass lists Rucket's bucket once more, after it has applied the changes.
+            # This pass may have listed an emptier bucket, and the last pass lists changes again.
             with self.timing("rucket"):
                 count = len((await self._target.first_page()).versions)
             listing_s += (

@@ -104,6 +104,11 @@ class Inventory:
         """Forgets Rucket's listing."""
         self._database.execute("DELETE FROM stored")
 
+    def forget_stored(self, after_key: str, last_key: str) -> None:
+        """Forgets a range of keys in Rucket's listing."""
+        query = "DELETE FROM stored WHERE key > ? AND key <= ?"
+        self._database.execute(query, (after_key, last_key))
+
     def add_stored(self, page: Sequence[StoredVersion]) -> None:
         """Records a page of Rucket's listing."""
         self._database.executemany(

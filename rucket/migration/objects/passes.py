@@ -17,6 +17,7 @@ from rucket.migration.objects.caveats import (
     listing_caveats,
     warn_about_copies,
 )
+from rucket.migration.objects.changed_pages import ChangedPages
 from rucket.migration.objects.changes import Changes
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import uncovered_buckets, uncovered_report
@@ -36,6 +37,7 @@ from rucket.model.imports import ImportControl
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
+    from rucket.migration.objects.changed_pages import KeyRange
     from rucket.migration.objects.connection import S3Connection
     from rucket.migration.objects.inventory import Inventory, Pair
     from rucket.migration.objects.report import Observer, Options
@@ -128,6 +130,7 @@ class _BucketPass:
         self._target = TargetBucket(job.target, report.destination)
         self._changes = Changes(self._source, self._target, job.options, job.observer, report)
         self._downtime = Downtime(self._target, report, job.options.concurrency)
+        self._pages = ChangedPages()
         self._exists = False
         self._expected: _Expected | None = None
         self._newest_ms = job.target.clock.wall_ms()
@@ -188,6 +191,7 @@ class _BucketPass:
     async def _synchronize(self, *, cross_checks: bool) -> None:
         options, report = self._options, self.report
         earlier, self._expected, self.is_doubtful = self._expected, None, False
+        self._pages = ChangedPages()
         with open_inventory() as inventory:
             survey = self._survey(inventory)
             self._observer.begin_stage(f"Listing {report.source}")
@@ -245,7 +249,7 @@ class _BucketPass:
             is_suspended = source.versioning == "Suspended"
             await target.set_versioning("Suspended" if is_suspended else "Enabled")
 
-    async def _list_stored(self, inventory: Inventory) -> None:
+    async def _list_stored(self, inventory: Inventory, only: KeyRange | None = None) -> None:
         """Records Rucket's versions within the prefix. The pass cannot change any others."""
         options = self._options
 
@@ -257,7 +261,7 @@ class _BucketPass:
             inventory.add_stored(page)
 
         if self._exists:
-            await self._target.list_into(record)
+            await self._target.list_into(record, pages=None if only else self._pages, only=only)
 
     def _report_unsettled(self, inventory: Inventory) -> None:
         for key, reason in inventory.views.unsettled():
@@ -310,6 +314,7 @@ class _BucketPass:
                         report.warn(MISLEADING_ETAGS, 1)
                     recheck_count += not listed.is_delete_marker
                 elif pair.needs_copy:
+                    self._pages.note_change(listed.key)
                     copy_count += 1
                     copy_bytes += listed.size_bytes
         if copy_count:
@@ -373,6 +378,8 @@ class _BucketPass:
             await self._for_each(
                 inventory.unlisted(), lambda each: changes.attempt(each, lambda: check(each))
             )
+        for version in inventory.absent():
+            self._pages.note_change(version.key)
         self._observer.begin_stage(f"Removing from {report.destination}", count)
         removable = (each for each in inventory.absent() if not inventory.is_only_copy(each))
         await self._for_each(removable, changes.remove)
@@ -411,11 +418,12 @@ class _BucketPass:
             )
 
     async def _compare_again(self, inventory: Inventory, equal_count: int, kept_count: int) -> None:
-        """Lists Rucket's bucket again. Only the versions that the pass has named may differ."""
+        """Lists the changed keys again. Only the versions that the pass has named may differ."""
         self._observer.begin_stage(f"Listing {self.report.destination} in Rucket")
-        inventory.clear_stored()
         with self._downtime.timing("listing"):
-            await self._list_stored(inventory)
+            for keys in self._pages.ranges():
+                inventory.forget_stored(keys.after_key, keys.last_key)
+                await self._list_stored(inventory, keys)
             found_count = sum(pair.is_equal for pair in inventory.pairs(self._newest_ms))
             extra_count = sum(1 for _ in inventory.unlisted())
         if (found_count, extra_count) != (equal_count, kept_count):

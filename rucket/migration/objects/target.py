@@ -24,6 +24,7 @@ from rucket.model.imports import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
+    from rucket.migration.objects.changed_pages import ChangedPages, KeyRange
     from rucket.migration.objects.connection import S3Connection
     from rucket.model.imports import BucketModes, Change, PutVersion, StoredVersion
     from rucket.ports.http_peer import PeerResponse
@@ -110,16 +111,24 @@ class TargetBucket:
         """Returns the start of the bucket's listing."""
         return self._decode(await self.connection.call("GET", self.name, _VERSIONS), StoredVersions)
 
-    async def list_into(self, record: Callable[[list[StoredVersion]], None]) -> None:
-        """Passes each page of the bucket's versions to `record`."""
-        query = dict(_VERSIONS)
+    async def list_into(
+        self,
+        record: Callable[[list[StoredVersion]], None],
+        *,
+        pages: ChangedPages | None = None,
+        only: KeyRange | None = None,
+    ) -> None:
+        """Passes each page of the bucket's versions to `record`, and its end to `pages`."""
+        query = _VERSIONS | ({"after": only.token} if only and only.token else {})
         while True:
             page = self._decode(await self.connection.call("GET", self.name, query), StoredVersions)
             record(page.versions)
-            if not page.next:
+            if not page.next or (only and page.versions[-1].key > only.last_key):
                 return
             if page.next == query.get("after"):
                 raise OperatingError(f"{self.connection.url} repeats a page. Check for a cache")
+            if pages is not None:
+                pages.add_page(page.versions[-1].key, page.next)
             query["after"] = page.next
 
     async def apply(self, changes: Sequence[Change], data: Sequence[bytes]) -> list[ChangeResult]:

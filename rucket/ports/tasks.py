@@ -147,23 +147,23 @@ async def for_each_concurrently(
     finish.
     """
     waiting = deque(items)
+    errors: list[Exception] = []
 
     async def run_worker() -> None:
-        while waiting:
-            await work(waiting.popleft())
+        try:
+            while waiting:
+                await work(waiting.popleft())
+        except Exception as error:  # noqa: BLE001 -- re-raised after all workers finish
+            waiting.clear()
+            errors.append(error)
 
     workers = [
         tasks.spawn(run_worker(), "work through") for _ in range(min(concurrency, len(waiting)))
     ]
-    error: Exception | None = None
     try:
         for worker in workers:
-            try:
-                await worker
-            except Exception as raised:  # noqa: BLE001 -- re-raised after all workers finish
-                waiting.clear()
-                error = error or raised
+            await worker
     finally:
         waiting.clear()
-    if error is not None:
-        raise error
+    if errors:
+        raise errors[0]

@@ -44,6 +44,10 @@ bench-cold-index: .venv/installed ## Measure writes to an index that is four tim
 bench-jobs: .venv/installed ## Fail if ten times the objects cost a background job more than twelve times the CPU: make bench-jobs ARGS="--only repair scrub"
 	@.venv/bin/python -m tests.benchmarks.growth $(ARGS)
 
+.PHONY: bench-aged
+bench-aged: .venv/installed ## Measure requests and jobs after a million objects were written, deleted and compacted (needs 20 GB)
+	@.venv/bin/python -m tests.benchmarks.aged $(ARGS)
+
 .PHONY: bench-large-cluster
 bench-large-cluster: .venv/installed ## Take three nodes with a million small blobs through a restart, a lost node and an added node (needs 55 GB)
 	@.venv/bin/python -m tests.benchmarks.large_cluster $(ARGS)

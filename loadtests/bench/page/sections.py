@@ -76,6 +76,7 @@ SECTIONS = (
         "--nodes 3 5 7 --cores 0.16 --seconds 2",
         "--nodes 3 4 --cores 0.3 --seconds 1",
     ),
+    Section("aged", "tests.benchmarks.aged", "", "--objects 20000"),
     Section("cold-index", "tests.benchmarks.cold_index", "", "--rounds 1 --seconds 1"),
     Section(
         "database",

@@ -138,7 +138,7 @@ class Server:
         blob_ids = self.write_blobs(self.count) if blob_ids is None else blob_ids
 
         def put(number: int, blob_id: BlobId) -> PutObject:
-            metadata = ObjectMetadata(b"", 0, len(BODY), _ETAG, OWNER_ID)
+            metadata = ObjectMetadata(b"", 0, len(BODY), BODY_ETAG, OWNER_ID)
             if encryption is not None:
                 metadata = msgspec.structs.replace(metadata, encryption=encryption())
             content = Content(extents=(Extent(blob_id, len(BODY)),))
@@ -169,7 +169,7 @@ class Server:
         return found
 
 
-_ETAG = "ede3d3b685b4e137ba4cb2521329a75e"
+BODY_ETAG = "ede3d3b685b4e137ba4cb2521329a75e"
 """The MD5 digest of `BODY`."""
 
 
@@ -185,11 +185,11 @@ async def _cancel(task: asyncio.Future[Any]) -> None:
 
 @asynccontextmanager
 async def running_server(
-    root: Path, count: int, measured: Callable[[], AbstractContextManager[None]]
+    root: Path, count: int, measured: Callable[[], AbstractContextManager[None]], **storage: object
 ) -> AsyncIterator[Server]:
-    """Runs a server on an empty directory."""
+    """Runs a server on a directory."""
     server = Server(root, count, measured)
     with replaced(os, "fsync", lambda _: None), replaced(os, "fdatasync", lambda _: None):
         async with server.stack:
-            await server.start()
+            await server.start(**storage)
             yield server

@@ -17,6 +17,13 @@ if TYPE_CHECKING:
 
 _COMMENT: Final = re.compile(rb"<!--.{0,1000}?-->", re.DOTALL)  # MinIO sends examples in comments.
 _LISTING: Final = re.compile(rb"<(?:\w+:)?ListBucketResult")
+_ELEMENT: Final = re.compile(rb"<(?:\w+:)?(\w{1,64})")
+_LOCK_ELEMENTS: Final = frozenset(
+    b"""
+    Days DefaultEventHold DefaultRetention Mode ObjectLockConfiguration ObjectLockEnabled Rule Years
+    """.split()
+)
+_LOCK_FIELDS_MAX: Final = 10
 
 
 class _Setting(NamedTuple):
@@ -72,6 +79,9 @@ async def bucket_losses(source: SourceBucket, target: TargetBucket) -> list[str]
             dropped.append(setting.label)
         elif not _is_used(setting, await _read(target.connection, target.name, name)):
             missing.append(setting.label)
+    lock_fields = set(_ELEMENT.findall(documents["object-lock"] or b"")) - _LOCK_ELEMENTS
+    shown = sorted(lock_fields)[:_LOCK_FIELDS_MAX]
+    dropped += [f"the Object Lock field {each.decode()}" for each in shown]
     unknown = [name for name, document in documents.items() if document is None]
     return [
         text.format(", ".join(names))

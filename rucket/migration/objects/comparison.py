@@ -6,7 +6,6 @@ fault, and only the operator can decide which versions to add.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -14,9 +13,9 @@ import msgspec
 
 from rucket.migration.objects.caveats import MISLEADING_ETAGS, listing_caveats, warn_about_copies
 from rucket.migration.objects.changes import Changes
-from rucket.migration.objects.connection import RejectedError
+from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.inventory import open_inventory
-from rucket.migration.objects.listing import Listed
+from rucket.migration.objects.listing import NULL_VERSION, Listed
 from rucket.migration.objects.passes import ORDER_MARGIN_MS
 from rucket.migration.objects.preparation import check_distinct, check_locks
 from rucket.migration.objects.report import PROBLEMS_KEPT, BucketReport
@@ -178,10 +177,13 @@ class BucketComparison:
 
         async def check(version: StoredVersion) -> None:
             nonlocal count
-            with suppress(ChangedError, RejectedError):
+            try:
                 if await self._listing.is_absent(version):
                     count += 1
                     return
+            except (ChangedError, RejectedError, TransientError) as error:
+                if isinstance(error, TransientError) and not error.status:
+                    raise
             inventory.views.add_unsettled(version.key, "an unlisted version may still exist")
 
         await drain(job.source.tasks, inventory.unlisted(), check, job.options.concurrency)
@@ -271,11 +273,16 @@ class BucketComparison:
 
     async def _copy_all(self, pairs: Iterator[Pair], changes: Changes) -> None:
         async def copy(pair: Pair) -> None:
-            self._on_difference(self._describe(pair.listed, "missing"))
-            await changes.copy(pair)
+            listed = pair.listed
+            if is_versioned or (listed.version_id == NULL_VERSION and not listed.is_delete_marker):
+                self._on_difference(self._describe(listed, "missing"))
+                await changes.copy(pair)
+            else:
+                reason = "Rucket's bucket has no versioning. Enable it, or pass --current-only"
+                changes.fail(listed, reason, is_permanent=True)
             self._job.observer.advance(1)
 
-        job = self._job
+        job, is_versioned = self._job, await self._target.has_setting("versioning", b"<Status>")
         job.observer.begin_stage(f"Selected versions of {self._source.name}")
         await drain(job.source.tasks, pairs, copy, job.options.concurrency)
         await changes.flush()

@@ -7,7 +7,7 @@ import pytest
 from rucket.migration.objects.source_listing import list_buckets
 from rucket.ports.http_peer import PeerLostError
 from tests.unit.migration.objects.paging import PagingFaults
-from tests.unit.migration.objects.stores import error
+from tests.unit.migration.objects.stores import error, xml
 
 
 async def test_a_last_pass_fails_if_a_bucket_changes_while_another_is_repeated(stores):
@@ -159,3 +159,12 @@ async def test_a_pass_warns_if_its_source_is_a_rucket_that_hides_its_imports(sto
     stores.source.alter = lambda _, query, __: "x-rucket-import" in query and denial
 
     assert any("compared with itself" in each for each in (await stores.run()).warnings)
+
+
+async def test_a_dry_run_names_unknown_fields_in_the_lock_of_the_bucket(stores):
+    rule = xml("Rule", xml("DefaultRetention", Mode="COMPLIANCE", Days=1, MinimumDays=9))
+    document = xml("ObjectLockConfiguration", rule, ObjectLockEnabled="Enabled").encode()
+    stores.source.alter = lambda _, query, __: "object-lock" in query and (200, {}, document)
+    report = await stores.run(is_dry_run=True)
+
+    assert any(each.endswith("the Object Lock field MinimumDays") for each in report.warnings)

@@ -174,3 +174,24 @@ async def test_etags_that_an_earlier_release_kept_without_their_encryption_are_n
 
     assert report.warnings[MISLEADING_ETAGS] == 1
     assert MISLEADING_ETAGS in (await _compare(stores)).warnings
+
+
+async def test_a_preview_refuses_version_ids_for_a_bucket_without_versioning(stores):
+    stores.source.put("kept")
+    await stores.run(finishes=True, is_current_only=True)
+    stores.source.put("a")
+
+    assert await _copy(stores, ("a", None), is_dry_run=True) == ([], ["v2"])
+    assert await _copy(stores, ("a", None), is_current_only=True) == (["null"], [])
+
+
+async def test_a_damaged_version_that_is_no_longer_listed_does_not_stop_a_comparison(stores):
+    source = stores.source
+    source.put("kept")
+    damaged = source.put("damaged")
+    await _finish_without(stores, source.put("omitted"))
+    source.versions.remove(damaged)
+    source.alter = lambda key, *_: key == "damaged" and error(503, "SlowDownRead")
+    report = await _compare(stores)
+
+    assert (report.error, report.equal, report.missing, report.unknown) == ("", 1, 1, 1)

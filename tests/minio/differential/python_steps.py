@@ -25,6 +25,7 @@ ENDPOINT, ROOT = os.environ["ENDPOINT"], (os.environ["ACCESS_KEY"], os.environ["
 HOST = ENDPOINT.removeprefix("http://")
 ADA = ("py-ada", "user-secret")
 FILES, KEYS, BATCH, VAULT = "py-files", "py-keys", "py-batch", "py-vault"
+TWICE = "cleaned-twice"
 FUTURE, DAY_S = datetime(2099, 1, 1, tzinfo=UTC), 86_400
 
 
@@ -155,8 +156,10 @@ def delete_version_twice():
 
 
 def delete_settings_twice():
-    kinds = ("tags", "lifecycle", "policy", "encryption", "notification", "replication")
-    return {kind: twice(partial(getattr(root, f"delete_bucket_{kind}"), BATCH)) for kind in kinds}
+    # MinIO refuses to delete replication rules unless the bucket has a remote target.
+    kinds = ("tags", "lifecycle", "policy", "encryption", "notification")
+    root.make_bucket(TWICE)
+    return {kind: twice(partial(getattr(root, f"delete_bucket_{kind}"), TWICE)) for kind in kinds}
 
 
 OBJECTS = {
@@ -240,11 +243,8 @@ CLEANUPS = {
     ],
     "delete a version twice": delete_version_twice,
     "delete settings twice": delete_settings_twice,
-    "clear a quota twice": lambda: twice(lambda: admin.bucket_quota_clear(BATCH)),
-    "delete a bucket twice": lambda: (
-        root.make_bucket("py-twice"),
-        twice(lambda: root.remove_bucket("py-twice")),
-    ),
+    "clear a quota twice": lambda: twice(lambda: admin.bucket_quota_clear(TWICE)),
+    "delete a bucket twice": lambda: twice(lambda: root.remove_bucket(TWICE)),
     "remove a user twice": lambda: (
         admin.user_add("py-twice", ADA[1]),
         twice(lambda: admin.user_remove("py-twice")),

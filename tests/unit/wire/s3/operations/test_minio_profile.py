@@ -185,6 +185,14 @@ def test_a_malformed_arn_that_names_a_local_role_is_not_a_placeholder(store, arn
     assert store.user("app", reading("")).assume(arn) == "ValidationError"
 
 
+def test_a_web_identity_cannot_skip_a_role_through_a_malformed_arn(store):
+    store.restart({"policies_claim": "policy"}, accepts_placeholder_roles=True)
+    store.role("narrow", reading("a/"))
+    token = store.id_token(policy="readwrite")
+    assert store.exchange(token, RoleArn="arn:aws:iam::$ACCOUNT:role/other") == "ok"
+    assert store.exchange(token, RoleArn="arn:aws:iam::$ACCOUNT:role/narrow") == "ValidationError"
+
+
 def _rule(effect, resource, element="Resource", **more):
     return {"Effect": effect, "Action": "s3:*", element: f"arn:aws:s3:::{resource}", **more}
 

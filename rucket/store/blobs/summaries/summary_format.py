@@ -17,7 +17,7 @@ from __future__ import annotations
 import struct
 from bisect import bisect_left
 from itertools import compress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rucket.store.blobs.listing import ListedBlob
-    from rucket.store.blobs.packed.segment_format import RecordHeader
 
 SUMMARY_FORMAT_VERSION: Final = 1
 UNCHANGED: Final = b"\0"
@@ -49,11 +48,30 @@ MTIME_OFFSET_BYTES: Final = _FIXED.size
 HEADER_SIZE_BYTES: Final = MTIME_OFFSET_BYTES + MTIME.size
 
 
+class SummarizedHeader(Protocol):
+    """The fields of a record header that a summary stores."""
+
+    @property
+    def blob_id(self) -> bytes:
+        """The ID of the blob."""
+        ...
+
+    @property
+    def written_ms(self) -> int:
+        """The time at which the record was written."""
+        ...
+
+    @property
+    def record_size_bytes(self) -> int:
+        """The size of the whole record."""
+        ...
+
+
 class ScannedRecord(NamedTuple):
     """A record without a tombstone."""
 
     offset_bytes: int
-    header: RecordHeader
+    header: SummarizedHeader
 
 
 def state_offset_bytes(record_offset_bytes: int) -> int:

@@ -49,6 +49,8 @@ def read_limits(process: Path = _PROCESS) -> ContainerLimits:
         match quota:
             case [quota_us, period_us]:
                 cores = min(cores, quota_us / period_us)
+            case _:
+                pass  # This group has no quota.
     for group in _groups(process, "memory"):
         for name in ("memory.max", "memory.high", "memory.limit_in_bytes"):
             memory_bytes = min([memory_bytes, *_numbers(group, name)])

@@ -4,7 +4,7 @@ A request needs two things to start:
 
 - A **slot** within ``server.requests_in_flight_max``, which it keeps until it ends. A request that
   gets no slot (`FairShares`) is refused at once.
-- A **seat** within the adaptive `SeatLimit`, which it keeps for at most `SEAT_S`. A request that
+- A **seat** within the adaptive `SeatLimit`, which it normally keeps for `SEAT_S`. A request that
   gets no seat waits in its user's queue. A free seat goes to the user with the fewest seats.
 
 Each queue is served in order until its oldest request has waited for `WAIT_S_MAX`. The queue then
@@ -52,6 +52,9 @@ WAITING_MAX: Final = 3072
 
 SEAT_S: Final = 1.0
 """The time after which a request gives up its seat, so that long transfers block nobody."""
+
+_SHEDDING_SEAT_S: Final = 10.0
+"""Replaces `SEAT_S` during shedding, or a slow server would start more than it completes."""
 
 TICK_S: Final = 0.1
 _LATE_S: Final = 0.05
@@ -347,7 +350,8 @@ class AdmissionQueue:
 
     def _tick(self, now_s: float, elapsed_s: float) -> None:
         assert self._is_cpu_bound is not None
-        while self._seated and (oldest := next(iter(self._seated))).started_s < now_s - SEAT_S:
+        expired_s = now_s - (_SHEDDING_SEAT_S if self._shedding_until_s else SEAT_S)
+        while self._seated and (oldest := next(iter(self._seated))).started_s < expired_s:
             self._unseat(oldest)
         pace, demand = self._pace(now_s), self._seated_count + self._waiting_count
         # Measuring has a cost, and makes no difference while the demand is below the lowest limit.

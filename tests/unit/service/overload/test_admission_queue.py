@@ -94,6 +94,12 @@ def test_a_large_flood_is_detected_before_its_requests_have_waited_for_a_second(
     assert max(gateway.shed_s["ann"]) < 0.8
 
 
+def test_a_slow_server_does_not_accumulate_started_requests_while_it_sheds(gateway):
+    gateway.run(gateway.offer("ann", 100, 3000, cpu_s=0.1))
+
+    assert max(gateway.served_s["ann"][-50:]) < 4
+
+
 def test_a_flood_from_many_users_is_shed_too(gateway):
     gateway.run(gateway.offer("user-{}", 500, 2000))
 

@@ -252,6 +252,14 @@ class OsFile(File):
             return os.fstat(self._descriptor).st_nlink > 0
 
     @override
+    def is_at(self, path: str) -> bool:
+        try:
+            with device_errors(path):
+                return os.path.samestat(os.fstat(self._descriptor), os.stat(path))
+        except FileNotFoundError:
+            return False
+
+    @override
     def size_bytes(self) -> int:
         with device_errors(self._path):
             return os.fstat(self._descriptor).st_size

@@ -92,6 +92,10 @@ class File(Protocol):
         """Returns whether the file has a name in a directory."""
         ...
 
+    def is_at(self, path: str) -> bool:
+        """Returns whether `path` refers to this file, which may have been renamed or replaced."""
+        ...
+
     def size_bytes(self) -> int:
         """Returns the current size of the file."""
         ...

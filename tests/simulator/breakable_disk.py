@@ -140,6 +140,7 @@ class _BreakableFile:
         self.unlock_range = file.unlock_range
         self.data_ranges = file.data_ranges
         self.is_linked = file.is_linked
+        self.is_at = file.is_at
         self.close = file.close
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:

@@ -299,6 +299,11 @@ class SimulatedFile:
         names = self._device.names
         return names.find(self._path) is self._inode or self._inode in names.all().values()
 
+    def is_at(self, path: str) -> bool:
+        """See `File.is_at`."""
+        self._begin("count links")
+        return self._device.names.find(path) is self._inode
+
     def size_bytes(self) -> int:
         """See `File.size_bytes`."""
         self._begin("size")

@@ -130,6 +130,7 @@ class _WatchedFile:
         self.unlock_range = file.unlock_range
         self.data_ranges = file.data_ranges
         self.is_linked = file.is_linked
+        self.is_at = file.is_at
         self.punch_hole = file.punch_hole
         self.size_bytes = file.size_bytes
         self.link = file.link

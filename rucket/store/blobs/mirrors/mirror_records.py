@@ -103,11 +103,14 @@ class MirrorRecords(SummarizedFiles):
         path = self.path_of(prefix)
         with suppress(FileNotFoundError), closing(self._disk.open(path)) as file:
             headers = BadSectorTolerantFile(ReadAheadFile(file), path)
+            records = list(walk_mirror(headers, prefix, path))
+            size_bytes = file.size_bytes()  # The mirror may have grown during the scan.
             return {
                 record.offset_bytes: (BlobId(record.header.blob_id), record.header.written_ms)
-                for record in walk_mirror(headers, prefix, path)
+                for record in records
                 if record.header is not None
                 and not record.is_deleted
+                and record.header.data_end_bytes(record.offset_bytes) <= size_bytes
                 and (record.state == SEALED or is_intact(file, record))
             }
         return {}

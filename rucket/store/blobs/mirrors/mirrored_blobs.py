@@ -45,6 +45,7 @@ from rucket.store.blobs.packed.segment_format import (
     TOMBSTONE,
     TOMBSTONE_OFFSET_BYTES,
     record_size_bytes,
+    require_whole,
 )
 from rucket.store.blobs.summaries.summary_files import Summaries
 
@@ -221,7 +222,7 @@ def _usable_header(mirror: SharedSegment, record: MirrorRecord | None) -> Record
     """Returns the header of a record that is complete and durable, or None.
 
     Raises:
-        CorruptionError: The header of a sealed record is damaged.
+        CorruptionError: The header of a sealed record is damaged, or its data is cut off.
     """
     if record is None or record.is_deleted:
         return None
@@ -231,6 +232,9 @@ def _usable_header(mirror: SharedSegment, record: MirrorRecord | None) -> Record
         mirror.file.sync_data()
     elif record.header is None:
         raise CorruptionError(mirror.path, record.damage)
+    else:
+        end_bytes = record.header.data_end_bytes(record.offset_bytes)
+        require_whole(end_bytes, mirror.file.size_bytes(), f"{mirror.path}@{record.offset_bytes}")
     return record.header
 
 

@@ -46,6 +46,7 @@ from rucket.store.blobs.packed.segment_format import (
     encode_record_header,
     header_size_bytes,
     record_size_bytes,
+    require_whole,
 )
 from rucket.store.blobs.packed.segment_records import SegmentRecords
 from rucket.store.blobs.packed.segment_walk import read_record_header, walk_segment
@@ -242,10 +243,14 @@ class PackedBlobs:
         segment = self._files.acquire(location.segment_id)
         try:
             data = segment.file.read_at(location.offset_bytes, RECORD_ALIGNMENT_BYTES)
-            return PackedBlobReader(self._files, segment, location.offset_bytes, blob_id, data)
+            reader = PackedBlobReader(self._files, segment, location.offset_bytes, blob_id, data)
+            if reader.data_end_bytes > location.offset_bytes + len(data):
+                name = f"{segment.path}@{location.offset_bytes}"
+                require_whole(reader.data_end_bytes, segment.file.size_bytes(), name)
         except BaseException:
             self._files.release(segment)
             raise
+        return reader
 
     def delete(self, blob_id: BlobId) -> None:
         """Deletes a blob by writing a tombstone.

@@ -25,7 +25,7 @@ class PackedBlobReader:
         data: The first `RECORD_ALIGNMENT_BYTES` bytes of the record.
     """
 
-    __slots__ = ("_blocks", "_data", "_files", "_segment", "size_bytes")
+    __slots__ = ("_blocks", "_data", "_files", "_segment", "data_end_bytes", "size_bytes")
 
     def __init__(
         self,
@@ -56,6 +56,7 @@ class PackedBlobReader:
         )
         # For a small blob, the header read has already fetched all the data.
         end = header.size_bytes + self.size_bytes
+        self.data_end_bytes = offset_bytes + end
         self._data = data[header.size_bytes : end] if end <= len(data) else None
         self._files = files
         self._segment: SharedSegment | None = segment

@@ -62,13 +62,13 @@ class SegmentFiles:
             FileNotFoundError: The segment no longer exists.
         """
         if (cached := self.acquire_open(segment_id)) is not None:
-            # A census must not count the records of a file that has been removed.
+            # A census must not count the records of a file that has been removed or replaced.
             try:
-                is_linked = cached.file.is_linked()
+                is_current = cached.file.is_at(cached.path)
             except BaseException:
                 self.release(cached)
                 raise
-            if is_linked:
+            if is_current:
                 return cached
             self.evict(cached)
             self.release(cached)

@@ -91,6 +91,23 @@ class RecordHeader(msgspec.Struct, frozen=True):
         """The size of the whole record, including padding."""
         return record_size_bytes(self.data_size_bytes, self.block_size_bytes)
 
+    def data_end_bytes(self, offset_bytes: int) -> int:
+        """Returns the offset in the file at which the data ends, given the record's offset."""
+        return offset_bytes + self.size_bytes + self.data_size_bytes
+
+
+def require_whole(data_end_bytes: int, file_size_bytes: int, name: str) -> None:
+    """Raises `CorruptionError` if a file ends within a record's data.
+
+    The header of such a record is intact, but the record must not count as a replica.
+    """
+    if data_end_bytes > file_size_bytes:
+        raise CorruptionError(
+            name,
+            f"the file is truncated at {file_size_bytes} bytes, within a record whose data ends at "
+            f"{data_end_bytes} bytes",
+        )
+
 
 def header_size_bytes(block_count: int) -> int:
     """Returns the size of a record header."""

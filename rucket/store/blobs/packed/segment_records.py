@@ -14,7 +14,7 @@ from rucket.store.blobs.read_ahead import ReadAheadFile
 from rucket.store.blobs.summaries.summary_files import SummarizedFiles
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from rucket.ports.disk import Disk
     from rucket.store.blobs.bad_sectors import RecordFile
@@ -36,14 +36,15 @@ class SegmentRecords(SummarizedFiles):
 
     @override
     def is_live(self, file: RecordFile, segment_id: bytes, offset_bytes: int, /) -> bool:
-        return bool(_live([read_record_header(file, segment_id, offset_bytes, "")]))
+        found = read_record_header(file, segment_id, offset_bytes, "")
+        return found is not None and found.header is not None and not found.is_deleted
 
     @override
     def scan(self, segment_id: bytes, /) -> dict[int, ListedBlob]:
         path = self.path_of(segment_id)
         with suppress(FileNotFoundError), closing(self._disk.open(path)) as file:
             headers = BadSectorTolerantFile(ReadAheadFile(file), path)
-            return _live(walk_segment(headers, segment_id, path))
+            return _live(file, list(walk_segment(headers, segment_id, path)))
         return {}
 
     def read_at(self, segment_id: bytes, offsets: Iterable[int]) -> dict[int, ListedBlob]:
@@ -51,15 +52,20 @@ class SegmentRecords(SummarizedFiles):
         path = self.path_of(segment_id)
         with suppress(FileNotFoundError), closing(self._disk.open(path)) as file:
             headers = BadSectorTolerantFile(ReadAheadFile(file), path)
-            return _live(
+            found = [
                 read_record_header(headers, segment_id, each, path) for each in sorted(offsets)
-            )
+            ]
+            return _live(file, found)
         return {}
 
 
-def _live(records: Iterable[FoundRecord | None]) -> dict[int, ListedBlob]:
+def _live(file: RecordFile, records: Sequence[FoundRecord | None]) -> dict[int, ListedBlob]:
+    size_bytes = file.size_bytes()
     return {
         each.offset_bytes: (BlobId(each.header.blob_id), each.header.written_ms)
         for each in records
-        if each is not None and each.header is not None and not each.is_deleted
+        if each is not None
+        and each.header is not None
+        and not each.is_deleted
+        and each.header.data_end_bytes(each.offset_bytes) <= size_bytes
     }

@@ -197,7 +197,12 @@ class Summaries:
                 size_bytes, _ = decode_header(file.read_at(0, HEADER_SIZE_BYTES), path)
                 if size_bytes == summarized.size_bytes():
                     summarized.sync_data()
-                    table = encode_table(file_id, size_bytes, records)
+                    whole = [
+                        each
+                        for each in records
+                        if each.header.data_end_bytes(each.offset_bytes) <= size_bytes
+                    ]
+                    table = encode_table(file_id, size_bytes, whole)
                     file.write_at(table_offset_bytes(size_bytes), [table])
                     return True
         except FileNotFoundError:

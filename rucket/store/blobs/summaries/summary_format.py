@@ -49,7 +49,7 @@ HEADER_SIZE_BYTES: Final = MTIME_OFFSET_BYTES + MTIME.size
 
 
 class SummarizedHeader(Protocol):
-    """The fields of a record header that a summary stores."""
+    """The fields of a record header that a summary needs."""
 
     @property
     def blob_id(self) -> bytes:
@@ -64,6 +64,10 @@ class SummarizedHeader(Protocol):
     @property
     def record_size_bytes(self) -> int:
         """The size of the whole record."""
+        ...
+
+    def data_end_bytes(self, offset_bytes: int) -> int:
+        """Returns the offset in the file at which the data ends, given the record's offset."""
         ...
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from collections import Counter
 from dataclasses import replace
@@ -94,6 +95,27 @@ def test_a_mirror_that_was_just_removed_is_noticed(keeping, monkeypatch, has_old
         next(node.directory.rglob(f"{b'ghijkl'.hex()}.mirror")).unlink()
 
     assert _at_risk(keeping) == _IDS[20:]
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_an_open_mirror_that_was_just_moved_away_is_noticed(keeping, is_replaced):
+    assert _at_risk(keeping) == []
+
+    for node in keeping.cluster.nodes[:2]:
+        path = next(node.directory.rglob(f"{b'ghijkl'.hex()}.mirror"))
+        path.rename(node.directory / "moved-away")
+        if is_replaced:
+            path.write_bytes(bytes(100_000))
+
+    assert _at_risk(keeping) == _IDS[20:]
+
+
+def test_a_mirror_that_ends_within_its_last_record_is_noticed(keeping):
+    for node in keeping.cluster.nodes[:2]:
+        path = next(node.directory.rglob(f"{b'ghijkl'.hex()}.mirror"))
+        os.truncate(path, path.read_bytes().rindex(_REPLICAS[-1][1]) + 5)
+
+    assert _at_risk(keeping) == _IDS[-1:]
 
 
 def test_neither_a_deleted_replica_nor_a_lost_device_counts(keeping):

@@ -12,6 +12,7 @@ import pytest
 from rucket.config.storage import PackedSettings
 from rucket.devices.node_devices import open_device
 from rucket.disk.os_file import OsFile
+from rucket.model.errors import CorruptionError
 from rucket.runtime.system import SystemClock
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.compactor import Compactor
@@ -197,6 +198,25 @@ def test_a_truncated_or_removed_file_is_noticed(store):
     assert store.listed() == []
     with pytest.raises(FileNotFoundError):
         store.device.open(store.ids[0])
+
+
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_a_record_whose_data_is_cut_off_is_not_held(store, has_moved):
+    if has_moved:
+        store.delete(store.ids[:150])
+        store.compact()
+        store.restart(dead_ratio_min=1)
+    store.compact()
+    (path,) = store.root.rglob(f"*{store.path.suffix}")
+    body = b"x" * 100 if path.suffix == ".seg" else bytes([_COUNT]) * 100
+
+    os.truncate(path, path.read_bytes().rindex(body) + 50)
+
+    for _ in range(2):  # The second round follows a new scan.
+        assert store.device.list_segment(store.ids[0][:8]) == store.ids[:-1]
+        with pytest.raises(CorruptionError, match="truncated"):
+            store.device.open(store.ids[-1])
+        store.compact()
 
 
 def test_a_summary_that_denies_all_records_deletes_none(store):

@@ -62,6 +62,8 @@ class SurplusReplicaPorts:
         fragment_counts: Returns the fragment counts of recently written blobs.
         inspect: Asks repair to inspect a blob. See `SurplusRemoval`.
         is_current: See `SurplusRemoval`.
+        scanned: The same devices as `local`, listed without summaries. None if `local` is listed
+            in that way.
     """
 
     local: ReplicaStore
@@ -72,6 +74,7 @@ class SurplusReplicaPorts:
     fragment_counts: Callable[[], Iterable[int]]
     inspect: Callable[[BlobId], None]
     is_current: Callable[[], bool] = lambda: True
+    scanned: ReplicaStore | None = None
 
 
 class SurplusReplicaRemover:
@@ -204,7 +207,10 @@ class SurplusReplicaRemover:
         is_full = len(self._due) == GROUP_COUNT
         groups: list[int] = []
         surplus: list[BlobId] = []
-        for group, blob_ids in self._ports.local.list_groups(sorted(self._due)):
+        store = self._ports.local
+        if self._ports.scanned is not None and not self._is_in_placement():
+            store = self._ports.scanned  # A summary must not be the proof that this node is empty.
+        for group, blob_ids in store.list_groups(sorted(self._due)):
             groups.append(group)
             self._stored_counts[group] = len(blob_ids)
             if blob_ids:

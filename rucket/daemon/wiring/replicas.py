@@ -42,7 +42,7 @@ from rucket.datadir.run_files import (
     peer_space_file,
     repair_work_file,
 )
-from rucket.devices.node_devices import DeviceWatch
+from rucket.devices.node_devices import DeviceWatch, open_node_devices
 from rucket.jobs.compaction import PacedCompaction
 from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.bind_address import parse_bind_address
@@ -305,6 +305,9 @@ def build_replica_repair(
         on_unrecoverable=on_unrecoverable,
     )
     repairer = ReplicaRepairer(ports)
+    scanned = open_node_devices(
+        directory, settings.storage, has_peers=True, host=resources.host, reads_all_headers=True
+    )
     surplus_remover = SurplusReplicaRemover(
         SurplusReplicaPorts(
             local=local,
@@ -315,6 +318,7 @@ def build_replica_repair(
             fragment_counts=repairer.fragment_counts,
             inspect=repairer.queue_repair,
             is_current=is_current,
+            scanned=scanned.blobs,
         )
     )
     rate, clock = settings.cluster.repair_max_bytes_per_s, resources.host.clock

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING
+
+import pytest
 
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.daemon.wiring.build import build_watermark_reader
@@ -13,13 +16,17 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.throttle import Throttle
+from rucket.model.records import ClusterNode, NodeState
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
+from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
+from rucket.store.blobs.summaries.summary_format import DELETED, state_offset_bytes
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.unit.cluster.loopback_cluster import HOST, read, write
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
 from tests.unit.daemon.wiring.prepared_nodes import free_pairs, prepared_node
+from tests.unit.store.blobs.replica_node import segment_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -61,3 +68,40 @@ async def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
     index.close()
     await service.stop(1.0)
     tasks.close()
+
+
+@pytest.mark.parametrize("is_needed", [False, True])
+async def test_a_summary_cannot_hide_a_replica_of_a_leaving_node(tmp_path, monkeypatch, is_needed):
+    monkeypatch.setattr("rucket.cluster.blobs.surplus_removal.SETTLED_S", 0)
+    monkeypatch.setattr(
+        "rucket.cluster.blobs.surplus_removal.SurplusRemoval.remove_surplus",
+        lambda *_: [blob_id for blob_id, _ in replicas if is_needed],
+    )
+    peers = tuple(f"{name}={HOST}:{port}" for name, port in zip("abc", free_pairs(3), strict=True))
+    settings, replicas = prepared_node(tmp_path, "a", peers), segment_of([100])
+    devices = open_node_devices(settings.storage.directory, settings.storage)
+    devices.by_number[0].pack_replicas(replicas)
+    mirrors, clock = devices.by_number[0].mirrors, SystemClock()
+    list(MirrorCompactor(mirrors, clock, lambda _: iter(()), may_summarize=lambda: True).run_pass())
+    with next(tmp_path.rglob("summaries/*")).open("r+b") as summary:
+        summary.seek(state_offset_bytes(4096))
+        summary.write(DELETED)
+    assert not devices.blobs.list_ids(None, 1)
+    cluster, tasks = connect_cluster(settings.cluster, None), AsyncioTasks(1)
+    nodes = [
+        ClusterNode(name, address, state=NodeState.LEAVING if name == "a" else NodeState.MEMBER)
+        for name, address in (each.split("=") for each in peers)
+    ]
+    for unused in cluster.members.update(nodes):
+        unused.close()
+
+    with closing(devices), closing(tasks), closing(cluster), SystemResources(settings) as resources:
+        throttle = Throttle(clock, SystemThreads(), 0)
+        remover = build_replica_repair(
+            settings, devices.blobs, cluster.members, tasks, throttle, lambda: True, resources
+        ).surplus_remover
+        for _ in range(3):
+            while remover.step():
+                pass
+
+        assert remover.is_drained != is_needed

@@ -218,7 +218,10 @@ async def _missing_quorum(
         return ()
     unwritable = ", ".join(sorted(storage_nodes - writable - set(names)))
     remedy = (
-        f"Start {unwritable} with a working device first." if unwritable else "Name fewer nodes."
+        f"Start {unwritable} with a working device first. If a node is full, free up or add disk "
+        "space."
+        if unwritable
+        else "Name fewer nodes."
     )
     reason = (
         f"Only {remaining_count} of the nodes would accept replicas, but a write needs {majority}."

@@ -160,6 +160,7 @@ async def test_a_node_without_a_usable_device_does_not_count_for_the_write_quoru
     gateway = await _gateway(_Cluster(SIX[:3]), diskless=["c"])
     (reason,) = (await check_nodes(gateway, ["b"], Check.STOP)).reasons
     assert "Only 1 of the nodes would accept replicas" in reason
+    assert "If a node is full, free up or add disk space" in reason
 
     gateway = await _gateway(_Cluster(SIX[:3]), diskless=["b", "c"])
     assert (await check_nodes(gateway, ["c"], Check.STOP)).is_safe

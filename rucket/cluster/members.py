@@ -8,9 +8,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule
+from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule, placement_nodes
 from rucket.model.records import NodeState
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import coding_of
@@ -33,20 +31,6 @@ change.
 """
 
 QUEUED_MAPS_MAX: Final = 16
-
-
-def placement_nodes(
-    nodes: Iterable[ClusterNode], *, include_out: bool = False
-) -> list[ClusterNode]:
-    """Returns the nodes that take part in placement, by default omitting nodes that are marked out.
-
-    The fields that do not affect a `ClusterMap` are reset.
-    """
-    return [
-        msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0)
-        for node in nodes
-        if include_out or not node.is_out
-    ]
 
 
 def holders_of(cluster_map: ClusterMap, blob_id: BlobId) -> Sequence[str]:

@@ -260,3 +260,17 @@ def failure_domains(node: ClusterNode, rule: Rule) -> Sequence[str]:
         path = "/".join(location.get(each, "") for each in parts)
         domains.append(path or f"{node.name}\0")
     return domains
+
+
+def placement_nodes(
+    nodes: Iterable[ClusterNode], *, include_out: bool = False
+) -> list[ClusterNode]:
+    """Returns the nodes that take part in placement, by default omitting nodes that are marked out.
+
+    The fields that do not affect a `ClusterMap` are reset.
+    """
+    return [
+        msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0)
+        for node in nodes
+        if include_out or not node.is_out
+    ]

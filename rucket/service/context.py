@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from rucket.cluster.blobs.replicated_blobs import DEFAULT_REDUNDANCY, Redundancy
 from rucket.model.compatibility import LIKE_S3, BucketCompatibility
 from rucket.model.declared_items import DeclaredItems
 from rucket.model.storage_classes import STORAGE_CLASSES
@@ -20,13 +19,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from ipaddress import IPv4Network, IPv6Network
 
+    from rucket.cluster.erasure import Profile
     from rucket.model.notifications import NotificationTarget
     from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.blobs import Blobs
     from rucket.ports.clock import Clock
     from rucket.ports.cluster import Cluster, RepairBacklog
     from rucket.ports.commits import Commits
-    from rucket.ports.devices import Devices
+    from rucket.ports.devices import Devices, DeviceView
     from rucket.ports.index import IndexReader, OffloadingReader
     from rucket.ports.issuers import Issuer
     from rucket.ports.jobs import Jobs
@@ -232,7 +232,9 @@ class GatewayContext(ServiceContext):
         monitoring: The status and history that each node records.
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
             The call is blocking.
-        redundancy: How a cluster stores new blobs.
+        is_device_full: Returns whether a device's remaining space is reserved for deletions.
+        fragments: The erasure coding profile that a cluster prefers, or None for replicas.
+        fragments_from_bytes: The minimum size of an erasure-coded blob.
         has_free_space: Returns whether the data directory has space for the metadata of new
             objects. The call is blocking.
         has_declared_state: Returns True once the node's readiness no longer depends on the
@@ -243,6 +245,8 @@ class GatewayContext(ServiceContext):
     jobs: Jobs | None = None
     monitoring: Monitoring | None = None
     is_full_unlike_peers: Callable[[], bool] | None = None
-    redundancy: Redundancy = DEFAULT_REDUNDANCY
+    is_device_full: Callable[[DeviceView], bool] = field(default_factory=lambda: lambda _: False)
+    fragments: Profile | None = None
+    fragments_from_bytes: int = 0
     has_free_space: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.cluster.fullness import is_full
 from rucket.model.errors import OperatingError, S3Error
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
 from rucket.service.sessions.shared_work import SharedWork
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.clock import Clock
     from rucket.ports.cluster import Cluster
-    from rucket.ports.devices import Devices
+    from rucket.ports.devices import Devices, DeviceView
     from rucket.ports.tasks import Tasks
     from rucket.service.context import GatewayContext
 
@@ -139,7 +138,9 @@ class HealthChecks:
         if context.repair_backlog is not None:
             return await has_replica_quorum(context)
         if context.devices is not None:
-            return await context.tasks.run_blocking(_has_working_device, context.devices)
+            return await context.tasks.run_blocking(
+                _has_working_device, context.devices, context.is_device_full
+            )
         return True
 
     async def _is_ok_to_stop(self) -> bool:
@@ -155,7 +156,7 @@ class HealthChecks:
         return verdict.is_safe
 
 
-def _has_working_device(devices: Devices) -> bool:
+def _has_working_device(devices: Devices, is_full: Callable[[DeviceView], bool]) -> bool:
     views = map(devices.check, devices.paths())
     return any(view.state == "ok" and not is_full(view) for view in views)
 

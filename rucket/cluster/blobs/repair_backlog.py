@@ -13,8 +13,8 @@ from rucket.cluster.blobs.fragment_plan import fragment_keepers, fragments_to_bu
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.packed_census import packed_blobs_on
 from rucket.cluster.erasure import Profile
-from rucket.cluster.members import holders_of, placement_nodes
-from rucket.cluster.placement import GROUP_COUNT
+from rucket.cluster.members import holders_of
+from rucket.cluster.placement import GROUP_COUNT, placement_nodes
 from rucket.model.errors import DeviceError
 from rucket.model.health import Health
 from rucket.ports.cluster import (

@@ -20,7 +20,7 @@ from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.fragments.streams import FragmentStreams
-from rucket.cluster.fullness import is_in_full_minority
+from rucket.cluster.fullness import is_full, is_in_full_minority
 from rucket.cluster.log.snapshot_install import install_snapshot
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
@@ -350,7 +350,9 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
         open_log=partial(open_log, settings),
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
-        redundancy=settings.cluster.redundancy,
+        is_device_full=is_full,
+        fragments=settings.cluster.redundancy.fragments,
+        fragments_from_bytes=settings.cluster.redundancy.fragments_from_bytes,
         has_free_space=partial(has_free_space, OsDisk(), directory.root),
         has_declared_state=DECLARATIONS.allows_readiness,
         is_full_unlike_peers=None

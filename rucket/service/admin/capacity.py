@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.capacity import reencoding, usable_space
-from rucket.cluster.members import placement_nodes
-from rucket.cluster.placement import INITIAL_POLICY, ClusterMap, agreed_policy
+from rucket.cluster.placement import INITIAL_POLICY, ClusterMap, agreed_policy, placement_nodes
 from rucket.ports.index import Table
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, agreed_placement, cluster_nodes
@@ -57,7 +56,7 @@ async def usable_capacity(
     """Returns the usable capacity, or None on a single server or if a node has not reported."""
     if context.cluster is None:
         return None
-    cluster_map, preferred = context.index.read(_cluster_map), context.redundancy.fragments
+    cluster_map, preferred = context.index.read(_cluster_map), context.fragments
     working = {name: [it for it in found if it.state == "ok"] for name, found in devices.items()}
     free_bytes = {name: sum(it.free_bytes for it in found) for name, found in working.items()}
     size_bytes = {
@@ -76,12 +75,12 @@ def reencoding_for(context: GatewayContext, nodes: Sequence[ClusterNode]) -> Ree
     with context.index.snapshot() as snapshot:
         before = _cluster_map(snapshot, include_out=True)
         after = before.with_nodes(placement_nodes(nodes, include_out=True))
-        layouts = reencoding(before, after, context.redundancy.fragments)
+        layouts = reencoding(before, after, context.fragments)
         if layouts is None:
             return None
         counts = (STATISTICS.decode(row) for _, row in all_rows(snapshot, Table.BUCKET_STATISTICS))
         size_bytes = sum(each.size_bytes + each.noncurrent_size_bytes for each in counts)
-    return Reencoding(*layouts, context.redundancy.fragments_from_bytes, size_bytes)
+    return Reencoding(*layouts, context.fragments_from_bytes, size_bytes)
 
 
 def _cluster_map(snapshot: Snapshot, *, include_out: bool = False) -> ClusterMap:

@@ -31,7 +31,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 import msgspec
 
@@ -273,7 +273,11 @@ class Access(msgspec.Struct, frozen=True):
     trail: DecisionTrail | None = None
     owner_accounts: dict[str, str] | None = None
 
-    def with_values(self, values: Mapping[str, str | Sequence[str] | None]) -> Access:
+    def with_key(self, key: str) -> Self:
+        """Returns a copy for another object key."""
+        return msgspec.structs.replace(self, key=key)
+
+    def with_values(self, values: Mapping[str, str | Sequence[str] | None]) -> Self:
         """Returns a copy with additional condition keys. A value of None makes a key absent."""
         return msgspec.structs.replace(self, known=ContextWithValues(self.known, values))
 

@@ -7,9 +7,7 @@ both spellings, while a grant applies only to the stored key.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
-
-from msgspec.structs import replace
+from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, Self, TypeVar
 
 from rucket.model.compatibility import compatibility_of, strip_slashes
 from rucket.model.configurations import POLICY
@@ -19,14 +17,33 @@ from rucket.policy.identity_policy import read_identity_policy
 from rucket.policy.policy_conditions import lookup
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from rucket.model.records import BucketInfo
     from rucket.policy.bucket_policy import Statement
-    from rucket.service.authorization.decision import Access
+    from rucket.policy.policy_conditions import ConditionContext
+    from rucket.policy.requester import Requester
 
 
-class Spelling(NamedTuple):
+class _Request(Protocol):
+    """The parts of `rucket.service.authorization.decision.Access` that this module uses."""
+
+    @property
+    def requester(self) -> Requester: ...
+    @property
+    def action(self) -> str: ...
+    @property
+    def key(self) -> str | None: ...
+    @property
+    def known(self) -> ConditionContext: ...
+    def with_key(self, key: str) -> Self: ...
+    def with_values(self, values: Mapping[str, str]) -> Self: ...
+
+
+_AccessT = TypeVar("_AccessT", bound=_Request)
+
+
+class Spelling(NamedTuple, Generic[_AccessT]):
     """A request with another spelling of its key or prefix.
 
     Attributes:
@@ -34,11 +51,11 @@ class Spelling(NamedTuple):
             only an explicit Deny counts.
     """
 
-    access: Access
+    access: _AccessT
     needs_allow: bool
 
 
-def restricted_spellings(access: Access, bucket: BucketInfo) -> list[Spelling]:
+def restricted_spellings(access: _AccessT, bucket: BucketInfo) -> list[Spelling[_AccessT]]:
     """Returns the other spellings of a request that some statement restricts."""
     requester, identity = access.requester, access.requester.identity
     named = [policy for layer in requester.limits for policy in layer]
@@ -47,7 +64,7 @@ def restricted_spellings(access: Access, bucket: BucketInfo) -> list[Spelling]:
     policies = [(BUCKET_ARN_PREFIX, read_identity_policy(each.document)) for each in named]
     if POLICY in bucket.configurations:
         policies.append(("", read_policy(bucket.configurations[POLICY])))
-    found: list[Spelling] = []
+    found: list[Spelling[_AccessT]] = []
     for arn_prefix, policy in policies:
         for statement in policy.statements_for(access.action):
             is_deny = statement.effect is Effect.DENY
@@ -55,11 +72,11 @@ def restricted_spellings(access: Access, bucket: BucketInfo) -> list[Spelling]:
                 found += _denied_prefixes(access, statement)
             elif access.key and is_deny != statement.excludes_resources:
                 keys = _matching_keys(access, statement, f"{arn_prefix}{bucket.name}/")
-                found += (Spelling(replace(access, key=key), not is_deny) for key in keys)
+                found += (Spelling(access.with_key(key), not is_deny) for key in keys)
     return found if found and compatibility_of(bucket).strip_leading_slashes else []
 
 
-def _matching_keys(access: Access, statement: Statement, base: str) -> Iterator[str]:
+def _matching_keys(access: _Request, statement: Statement, base: str) -> Iterator[str]:
     key = access.key or ""
     for pattern in statement.resources:
         if key.startswith("/"):
@@ -75,7 +92,7 @@ def _matching_keys(access: Access, statement: Statement, base: str) -> Iterator[
         yield from (each for each in others if each and pattern.matches(base + each, find))
 
 
-def _denied_prefixes(access: Access, statement: Statement) -> Iterator[Spelling]:
+def _denied_prefixes(access: _AccessT, statement: Statement) -> Iterator[Spelling[_AccessT]]:
     for condition in statement.conditions:
         if condition.key.lower() != "s3:prefix" or condition.is_negated:
             continue

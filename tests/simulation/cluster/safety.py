@@ -18,8 +18,14 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.cluster.members import holders_of, placement_nodes
-from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, ClusterMap, Policy, agreed_policy
+from rucket.cluster.members import holders_of
+from rucket.cluster.placement import (
+    DEFAULT_REPLICA_COUNT,
+    ClusterMap,
+    Policy,
+    agreed_policy,
+    placement_nodes,
+)
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table

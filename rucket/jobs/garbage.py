@@ -22,7 +22,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from rucket import removal
-from rucket.jobs.runner import Job, until_idle
+from rucket.jobs.runner import Job, StepResult, until_idle
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import physical_ms_of
@@ -55,6 +55,9 @@ _DEFERRED_BATCHES_PER_STEP = 5
 
 GARBAGE_INTERVAL_S = 2.0
 ORPHAN_INTERVAL_S = 60 * 60.0
+_BLOBS_PER_ORPHAN_INTERVAL = 20_000
+"""A pass looks up every blob in the index, so a node with more blobs pauses for longer."""
+_ORPHAN_INTERVALS_MAX = 7 * 24
 ORPHAN_RETRY_S = 60.0
 ORPHAN_AGE_MS_MIN = 60 * 60 * 1000
 CANDIDATES_MAX = 200_000
@@ -90,16 +93,18 @@ def orphans_job(context: ServiceContext, audit: ReferenceAudit | None = None) ->
     """Returns the job that removes this node's orphan blobs."""
     found = Holds()
 
-    async def remove() -> int:
+    async def step() -> StepResult:
         nonlocal found
         holds = Holds()
-        count = await remove_orphans(context, audit=audit, holds=holds)
+        page_sizes: list[int] = []
+        count = await remove_orphans(context, audit=audit, holds=holds, on_page=page_sizes.append)
         found = holds
-        return count
+        intervals = min(max(1, sum(page_sizes) / _BLOBS_PER_ORPHAN_INTERVAL), _ORPHAN_INTERVALS_MAX)
+        return StepResult(0.0 if count else intervals * ORPHAN_INTERVAL_S, count)
 
     return Job(
         name=JobName.ORPHANS,
-        step=until_idle(ORPHAN_INTERVAL_S, remove),
+        step=step,
         holds=lambda: found,
         unit="blobs",
         retry_s=ORPHAN_RETRY_S,
@@ -236,6 +241,7 @@ async def remove_orphans(
     candidates_max: int = CANDIDATES_MAX,
     audit: ReferenceAudit | None = None,
     holds: Holds | None = None,
+    on_page: Callable[[int], None] = lambda _: None,
 ) -> int:
     """Scans this node's blobs once and deletes the local replicas of orphans.
 
@@ -247,6 +253,7 @@ async def remove_orphans(
             needs a search of all rows.
         audit: Replaces that search with a scan that all nodes share, unless the scan finds damage.
         holds: Receives the reasons why orphans are kept.
+        on_page: Receives the number of blobs in each page of the listing.
 
     Returns:
         The number of blobs removed.
@@ -265,6 +272,7 @@ async def remove_orphans(
         context.blobs.list_ids, after, _LIST_BATCH_SIZE
     ):
         after = found[-1][0]
+        on_page(len(found))
         cutoff_ms = context.clock.wall_ms() - ORPHAN_AGE_MS_MIN
         old = [blob_id for blob_id, written_ms in found if written_ms < cutoff_ms]
         for start in range(0, len(old), _BATCH_SIZE):

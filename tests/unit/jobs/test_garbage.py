@@ -254,3 +254,14 @@ def test_a_step_releases_as_many_deferred_blobs_as_it_can_remove(world):
     world.run(GarbageCollector(world.gateway, lambda: None).step())
 
     assert not world.blobs.finished
+
+
+@pytest.mark.parametrize(("count", "hours"), [(0, 1), (10, 1), (35, 3.5), (5000, 7 * 24)])
+def test_a_larger_store_is_searched_for_orphans_less_often(world, monkeypatch, count, hours):
+    monkeypatch.setattr(garbage, "_BLOBS_PER_ORPHAN_INTERVAL", 10)
+    monkeypatch.setattr(garbage, "ORPHAN_AGE_MS_MIN", 1 << 60)
+    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
+    for number in range(count):
+        world.blobs.finished[BlobId(number.to_bytes(16, "big"))] = b"data"
+
+    assert world.run(garbage.orphans_job(world.gateway).step()).pause_s == hours * 3600

@@ -27,7 +27,7 @@ _PART_SIZE_BYTES = 5 * MIB
 _ATTEMPTS_MAX = 5
 _FIRST_PAUSE_S = 0.1
 _LATE_WRITE_S = 120.0
-"""How long a request that got no answer may still take effect."""
+"""How long a request that got no response may still take effect."""
 
 Name = tuple[str, str]
 """A bucket and a key."""
@@ -39,7 +39,7 @@ class RequestFailedError(Exception):
 
 @dataclass(slots=True)
 class Totals:
-    """What one client has done.
+    """The counts of one client.
 
     Attributes:
         acknowledged_bytes: The size of all objects whose writes were acknowledged. Parts of

@@ -1,4 +1,4 @@
-"""What the soak test watches on each node, with limits that do not depend on the run's length."""
+"""The gauges of the soak test, with limits that do not depend on the length of the run."""
 
 import shutil
 from collections.abc import Mapping

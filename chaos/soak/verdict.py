@@ -17,7 +17,7 @@ _EXAMPLES_MAX = 20
 
 @dataclass(slots=True)
 class Record:
-    """What a soak test observed.
+    """The observations of a soak test.
 
     Attributes:
         capacity_per_s: The operations per second that the cluster served without pacing.

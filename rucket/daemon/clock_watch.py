@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 UNWITNESSED_WAIT_S: Final = 60 * 60.0
-"""How long NTP gets to correct a jump that nobody confirms or disputes."""
+"""The time that NTP has to correct a jump that no other clock confirms or disputes."""
 
 _INTERVAL_S: Final = 0.5
 _SAVE_INTERVAL_S: Final = 60.0

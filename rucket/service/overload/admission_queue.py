@@ -51,7 +51,7 @@ WAITING_MAX: Final = 3072
 """The limit for all queues together, which leaves a part of the default connection limit free."""
 
 SEAT_S: Final = 1.0
-"""The time after which a request gives up its seat, so that long transfers block nobody."""
+"""The time after which a request gives up its seat. Long transfers thus block no request."""
 
 _SHEDDING_SEAT_S: Final = 10.0
 """Replaces `SEAT_S` during shedding, or a slow server would start more than it completes."""

@@ -20,6 +20,7 @@ from rucket.wire.iam import api as iam
 from rucket.wire.minio import api as minio
 from rucket.wire.s3.authentication import authenticate, authenticate_iam_request
 from rucket.wire.sigv4.canonical_request import SignedRequest
+from rucket.wire.sigv4.signature import ALGORITHM
 
 if TYPE_CHECKING:
     from rucket.policy.requester import Requester
@@ -33,7 +34,6 @@ _EARLY_FORM_BYTES_MAX: Final = 32 * 1024
 """An IAM body up to this size is read before admission, because the signature covers it."""
 
 _REMEMBERED_KEYS_MAX: Final = 256
-_CREDENTIAL_LENGTH_MAX: Final = 256
 
 
 class ContendedAdmission:
@@ -80,35 +80,38 @@ class ContendedAdmission:
             if self.is_refusing(credential, exchange.started_s):
                 raise SlowDown
         document = await _read_form(exchange) if is_for_iam else None
-        requester = self._requester(exchange, document)
+        requester, access_key_id = self._signer(exchange, document)
         uses_reserve = is_management and is_administrator(self._context.settings, requester)
         if exchange.closes_connection and not uses_reserve:
             raise SlowDown
         try:
             return await self._queue.enter(requester.share_name, is_administrator=uses_reserve)
         except SlowDown:
-            if not requester.is_anonymous and 0 < len(credential) <= _CREDENTIAL_LENGTH_MAX:
+            # A header can start with another user's key, and still be signed with a later one.
+            if access_key_id and credential == f"{ALGORITHM} Credential={access_key_id}":
                 if len(self._users_of_shed_keys) >= _REMEMBERED_KEYS_MAX:
                     self._users_of_shed_keys.clear()
                 self._users_of_shed_keys[credential] = requester.share_name
             raise
 
-    def _requester(self, exchange: Exchange, iam_document: bytes | None) -> Requester:
+    def _signer(self, exchange: Exchange, iam_document: bytes | None) -> tuple[Requester, str]:
+        """Returns the requester, and the verified access key ID if this is an S3 request."""
         context, now_ms = self._context, exchange.received_ms
         if exchange.is_for_website:
-            return ANONYMOUS
+            return ANONYMOUS, ""
         signed = SignedRequest(
             exchange.method, exchange.raw_path, exchange.raw_query, exchange.headers
         )
         try:
             if iam_document is not None:
                 digest = hashlib.sha256(iam_document).hexdigest()
-                return authenticate_iam_request(context, signed, digest, now_ms).requester
+                return authenticate_iam_request(context, signed, digest, now_ms).requester, ""
             if not exchange.host_bucket and exchange.raw_path.startswith(_MINIO_PREFIX):
-                return minio.authenticate(context, exchange).requester
-            return authenticate(context, signed, now_ms, exchange.host_bucket).requester
+                return minio.authenticate(context, exchange).requester, ""
+            verified = authenticate(context, signed, now_ms, exchange.host_bucket)
         except (S3Error, OperatingError):
-            return ANONYMOUS
+            return ANONYMOUS, ""
+        return verified.requester, verified.access_key_id
 
 
 async def _read_form(exchange: Exchange) -> bytes | None:

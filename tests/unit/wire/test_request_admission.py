@@ -8,6 +8,8 @@ from dataclasses import replace
 
 import pytest
 
+from rucket.model.errors import SlowDown
+from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.wire.app import make_app
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
@@ -95,3 +97,34 @@ async def test_an_administrators_iam_request_gets_the_reserve_during_an_anonymou
         response = await nobody.request("POST", "/", form, signature)
 
     assert b"<UserName>new</UserName>" in response.body
+
+
+async def test_a_shed_user_cannot_pass_its_refusals_to_a_key_that_it_names(monkeypatch):
+    root, alice, bob = await clients()
+    flooder = []
+
+    async def enter(queue, user, **_):
+        flooder[:] = flooder or [user]
+        if user in flooder:
+            raise SlowDown
+        return await admit(queue, user)
+
+    admit = AdmissionQueue.enter
+    monkeypatch.setattr(AdmissionQueue, "enter", enter)
+    monkeypatch.setattr(AdmissionQueue, "try_enter", lambda *_: None)
+    monkeypatch.setattr(AdmissionQueue, "is_refusing", lambda _, user, __: user in flooder)
+    headers = sign_headers(
+        SignedRequest("GET", b"/", b"", {"host": HOST}),
+        SigningCredentials(ALICE.access_key_id, ALICE.secret_access_key),
+        NOW_MS,
+        hashlib.sha256(b"").hexdigest(),
+    )
+    headers["authorization"] = headers["authorization"].replace(
+        "Credential=", f"Credential={BOB.access_key_id}/, Credential="
+    )
+
+    assert (await alice.request("GET", "/")).status == 503
+    assert (await Client(root.application, None).request("GET", "/", b"", headers)).status == 503
+    assert (await bob.request("GET", "/")).status == 200
+    monkeypatch.setattr(AdmissionQueue, "enter", admit)
+    assert (await alice.request("GET", "/")).status == 503, "the flooder's own key is remembered"

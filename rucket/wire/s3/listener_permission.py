@@ -64,13 +64,19 @@ class ListenerPermission:
             if any(map(statement.applies_to, actions))
         ]
         self._is_uniform = not any(_may_depend_on_key(*rule) for rule in rules)
-        self._denied_prefixes = {
-            value
+        self._denials = [
+            condition
             for _, statement in rules
             for condition in statement.conditions
-            if statement.effect is Effect.DENY and condition.key.lower() == "s3:prefix"
+            if statement.effect is Effect.DENY
+            and condition.key.lower() == "s3:prefix"
+            and not condition.is_negated
+        ]
+        self._denied_prefixes = {
+            value
+            for condition in self._denials
             for value in condition.policy_values
-            if len(value) > len(prefix) and not condition.is_negated
+            if len(value) > len(prefix)
         }
         # A policy that allows exactly this prefix, as with StringEquals, covers the keys below it.
         is_limited, longer = bool(prefix) and not self._is_uniform, prefix + _ANY_NAME
@@ -86,9 +92,19 @@ class ListenerPermission:
         listened = self._filter if self._listens_exactly else key
         if not self._decide(key, listened, self.listing_prefix(key)).is_allowed:
             return False
+        prefixes = list(filter(key.startswith, self._denied_prefixes))
+        if self._listens_exactly or self._lists_exactly:
+            # The filter has replaced the key as the prefix, so no denied pattern has seen the key.
+            access = self._access(_LIST, key)
+            spellings = (
+                access,
+                *(each.access for each in restricted_spellings(access, self._bucket)),
+            )
+            if any(denial.holds(each.known) for denial in self._denials for each in spellings):
+                prefixes.append(key)
         return not any(
             decide(self._access(action, prefix), self._bucket).is_explicit_deny
-            for prefix in filter(key.startswith, self._denied_prefixes)
+            for prefix in prefixes
             for action in (self._action, LISTEN_TO_BUCKET, _LIST)
         )
 

@@ -477,3 +477,24 @@ async def test_other_requests_run_between_the_turns_of_many_listeners(monkeypatc
             assert await listener.until("photos/9") == [f"photos/{name}" for name in names]
 
     assert max(counts) <= 4
+
+
+@pytest.mark.parametrize("pattern", ["a/hr/*", "*.pdf"])
+@pytest.mark.parametrize(
+    ("grants", "denied"),
+    [
+        ([for_prefix(statement(), "StringEquals", "a/")], ACTION),
+        ([statement(), EXACT_LISTING], "s3:ListBucket"),
+        ([OBJECTS, EXACT_LISTING], "s3:ListBucket"),
+    ],
+)
+async def test_a_denied_pattern_applies_below_a_prefix_that_is_granted_exactly(
+    grants, denied, pattern
+):
+    world = await new_world()
+    user = await user_below(world)
+    await user.may(*grants, for_prefix(statement(denied, effect="Deny"), "StringLike", pattern))
+    async with listening(user.client, f"/photos?prefix=a/&{EVENTS}") as listener:
+        await world.put("a/hr/dismissal.pdf", "a/last.jpg")
+
+        assert await listener.until("photos/a/last.jpg") == ["photos/a/last.jpg"]

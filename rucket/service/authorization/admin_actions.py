@@ -50,8 +50,8 @@ BUCKET_ADMIN_ACTIONS: Final = frozenset(
     f"admin:{name}".lower()
     for name in """
     ChangeBucketOwner GetBucketCompatibility GetBucketPlacement GetBucketQuota GetObjectLocation
-    GetReplicationStatus IgnoreBucketAcls ImportObjects ListConflicts RestoreConflict
-    RetryReplication SetBucketCompatibility SetBucketPlacement SetBucketQuota
+    GetReplicationStatus IgnoreBucketAcls ImportObjects ListConflicts ResolveRegionGaps
+    RestoreConflict RetryReplication SetBucketCompatibility SetBucketPlacement SetBucketQuota
     """.split()
 )
 """The actions whose resource is a bucket's ARN, in lowercase."""

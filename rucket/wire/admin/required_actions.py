@@ -123,7 +123,7 @@ ACCESS: Final = "rucket.access"
 authorizes the request, because only the handler knows who owns the key.
 """
 
-_BUCKET_IN_DOCUMENT: Final = "admin:RestoreConflict"
+_BUCKET_IN_DOCUMENT: Final = frozenset({"admin:ResolveRegionGaps", "admin:RestoreConflict"})
 _NOT_AN_ADMINISTRATOR: Final = (
     "You do not have permission to use the admin API. Use the root user's credentials, "
     "or grant this admin action to a user or role in the root user's account."
@@ -154,7 +154,7 @@ def authorize_route(
         scope[REQUEST] = replace(request, bucket=None, key=None)
     else:
         scope[ACCESS] = access = access_of(request, action)
-        is_deferred = scope["path"].startswith(SERVICE_KEYS_PATH) or action == _BUCKET_IN_DOCUMENT
+        is_deferred = scope["path"].startswith(SERVICE_KEYS_PATH) or action in _BUCKET_IN_DOCUMENT
         if not (is_signed and is_deferred):
             _authorize(settings, access, bucket)
 
@@ -166,7 +166,7 @@ def authorize_document(settings: ServiceSettings, scope: Scope, body: bytes) -> 
         AccessDenied: The request is not allowed.
     """
     access: Access | None = scope.get(ACCESS)
-    if access is not None and access.action == _BUCKET_IN_DOCUMENT:
+    if access is not None and access.action in _BUCKET_IN_DOCUMENT:
         try:
             bucket = decode_document(body, _BucketDocument).bucket
         except S3Error:

@@ -64,7 +64,7 @@ GET /_cluster/lost-objects                                     admin:ListLostObj
 GET /_geo/status                                               admin:GetRegionStatus
 GET /_geo/verify                                               admin:GetRegionComparison
 POST /_geo/verify                                              admin:CompareRegions
-POST /_geo/resolve                                             admin:ResolveRegionGaps
+POST /_geo/resolve                                             admin:ResolveRegionGaps data
 POST /_geo/join                                                admin:JoinRegions
 GET /_geo/conflicts?bucket=data                                admin:ListConflicts data
 POST /_geo/conflicts/restore                                   admin:RestoreConflict data
@@ -137,6 +137,7 @@ _POLICY = {"Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource
 BODIES = {
     "POST /_admin/v1/service-keys": {"user": "alice"},
     "PATCH /_admin/v1/service-keys/{access_key_id}": {},
+    "POST /_geo/resolve": {"action": "delete", "bucket": "data"},
     "POST /_geo/conflicts/restore": {"bucket": "data", "key": "k", "id": "1"},
     "PATCH /_admin/v1/account/users/{name}": {"disabled": True},
     "POST /_admin/v1/account/policy/simulate": {"action": "s3:ListBucket", "bucket": "data"},

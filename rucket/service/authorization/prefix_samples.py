@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.compatibility import compatibility_of, strip_slashes
 from rucket.model.configurations import POLICY
 from rucket.policy.bucket_policy import Effect, read_policy
 from rucket.policy.condition_keys import EXISTING_TAG
@@ -43,7 +44,10 @@ def prefix_samples(
     general = [prefix or _FILLER, prefix + _FILLER * 1025]
     for key in general:
         yield msgspec.structs.replace(access, key=key, trail=None)
-    find = lookup(access.known)
+    find, spellings = lookup(access.known), [prefix]
+    if prefix and bucket is not None and compatibility_of(bucket).strip_leading_slashes:
+        # A restriction also applies to the other spelling of a key (`key_spellings`).
+        spellings.append(strip_slashes(prefix) if prefix.startswith("/") else f"/{prefix}")
     for base, statement in relevant_statements(access, bucket_arn, bucket):
         tags = {
             condition.key: condition.policy_values[0]
@@ -52,8 +56,9 @@ def prefix_samples(
         }
         keys = [*general] if tags else []
         if (statement.effect is Effect.DENY) != statement.excludes_resources:
-            examples = (each.example(base + prefix, _FILLER, find) for each in statement.resources)
-            keys += [each.removeprefix(base) for each in examples if each is not None]
+            for start in spellings:
+                found = (each.example(base + start, _FILLER, find) for each in statement.resources)
+                keys += [prefix + each.removeprefix(base + start) for each in filter(None, found)]
         for key in keys:
             sample = msgspec.structs.replace(access, key=key, trail=None)
             yield sample

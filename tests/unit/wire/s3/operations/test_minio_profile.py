@@ -273,3 +273,30 @@ def test_a_locked_upload_needs_a_checksum_only_if_the_setting_requires_it(store,
     upload_id = store.root.request("POST", "/vault/a?uploads", **lock)["UploadId"]
     part = store.root.request("PUT", f"/vault/a?partNumber=1&uploadId={upload_id}", b"x")
     assert store.root.request("PUT", "/vault/a", b"x", **lock).code == part.code == code
+
+
+@pytest.mark.parametrize(
+    ("denied", "prefix", "expected"),
+    [
+        ("/private/", "priv", "AccessDenied"),
+        ("private/", "/priv", "AccessDenied"),
+        ("/private/", "public", "ok"),
+    ],
+)
+def test_a_replication_rule_cannot_copy_the_other_spelling_of_a_denied_key(
+    store, denied, prefix, expected
+):
+    versioning = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    store.root.request("PUT", "/copy")
+    for bucket in ("data", "copy"):
+        store.root.request("PUT", f"/{bucket}?versioning", versioning)
+    _convert(store, strip_leading_slashes=True)
+    everything = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+    rules = [everything, _rule("Deny", f"data/{denied}*")]
+    app = store.user("app", json.dumps({"Statement": rules}))
+    document = (
+        f"<ReplicationConfiguration><Role></Role><Rule><Status>Enabled</Status><Prefix>{prefix}"
+        "</Prefix><Destination><Bucket>arn:aws:s3:::copy</Bucket></Destination></Rule>"
+        "</ReplicationConfiguration>"
+    )
+    assert app.request("PUT", "/data?replication", document.encode()).code == expected

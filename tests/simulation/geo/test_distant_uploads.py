@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from typing import Any
+
 import pytest
 
+from rucket.model.errors import ServiceUnavailable
+from rucket.service.s3.multipart import abort_upload
 from tests.simulation.geo.coordinated import (
     NAMES,
     CoordinatedRegions,
@@ -11,6 +16,7 @@ from tests.simulation.geo.coordinated import (
     run_coordinated,
     texts,
 )
+from tests.simulation.geo.region_world import RegionWorld
 
 
 @pytest.mark.parametrize("consistency", ["Regional", "Global"])
@@ -75,5 +81,57 @@ def test_an_upload_in_an_unreachable_region_causes_a_retryable_error() -> None:
         assert (await regions.send("eu", *complete)).status == 503
         await regions.converge()
         await regions.do("eu", *complete)
+
+    run_coordinated(story)
+
+
+def _use_idempotent_aborts(monkeypatch: pytest.MonkeyPatch, names: tuple[str, ...]) -> None:
+    settings_of = RegionWorld._service_settings
+    monkeypatch.setattr(
+        RegionWorld,
+        "_service_settings",
+        lambda region: replace(settings_of(region), has_idempotent_aborts=region.name in names),
+    )
+
+
+def test_an_idempotent_abort_needs_the_setting_only_in_the_clients_region(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The region of the upload may still run a release that lacks the setting."""
+    _use_idempotent_aborts(monkeypatch, ("ap",))
+
+    async def story(regions: CoordinatedRegions) -> None:
+        await regions.do("us", "PUT /data")
+        complete, _ = await regions.begin_upload("us", "/data/key", "part")
+        abort = complete.replace("POST", "DELETE")
+        statuses = [(await regions.send(name, abort)).status for name in ("ap", "ap", "eu")]
+        assert statuses == [204, 204, 404]
+
+    run_coordinated(story)
+
+
+def test_an_idempotent_abort_fails_if_it_fails_in_the_region_of_the_upload(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Without a region tag, the regions that lack the upload report success."""
+    _use_idempotent_aborts(monkeypatch, NAMES)
+    monkeypatch.setattr("rucket.service.s3.multipart.tag_upload_id", lambda upload_id, _: upload_id)
+    failing = {"us"}
+
+    async def abort(context: Any, name: Any) -> None:
+        if context.settings.region in failing:
+            raise ServiceUnavailable
+        await abort_upload(context, name)
+
+    monkeypatch.setattr("rucket.wire.s3.operations.multipart_uploads.abort_upload", abort)
+
+    async def story(regions: CoordinatedRegions) -> None:
+        await regions.create_bucket("data", "Regional")
+        await regions.converge()
+        complete, document = await regions.begin_upload("us", "/data/key", "part")
+        assert (await regions.send("ap", complete.replace("POST", "DELETE"))).status == 503
+        failing.clear()
+        await regions.do("ap", complete.replace("POST", "DELETE"))
+        assert texts(await regions.send("us", complete, document), "Code") == ["NoSuchUpload"]
 
     run_coordinated(story)

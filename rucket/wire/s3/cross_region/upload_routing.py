@@ -34,13 +34,14 @@ from rucket.wire.s3.cross_region.forwarding import (
     region_unreachable_error,
 )
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
+from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
-    from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
+    from rucket.wire.s3.protocol.operation import Route, S3Request
 
 _COMPLETE: Final = "CompleteMultipartUpload"
 UPLOAD_OPERATIONS: Final = frozenset(
@@ -128,14 +129,19 @@ async def respond_from_upload_region(
             break  # That region had the upload, and a streamed body cannot be sent twice.
     if failed_region:
         raise region_unreachable_error(failed_region)
+    if asks_all:
+        return _result_of_idempotent_abort(refusals)
     # Any other error comes from the region that has the upload.
-    return min(
-        refusals,
-        key=lambda each: (
-            _is_no_such_upload(each),
-            each.status == HTTPStatus.FORBIDDEN and asks_all,
-        ),
-    )
+    return min(refusals, key=_is_no_such_upload)
+
+
+def _result_of_idempotent_abort(responses: list[S3Response]) -> S3Response:
+    """Combines the responses of regions that may or may not have ``server.idempotent_aborts``."""
+    decisive = [each for each in responses if each.status not in _UPLOAD_MISSING_STATUSES]
+    if decisive:  # A failure outranks a success, which may come from a region without the upload.
+        return max(decisive, key=lambda each: each.status)
+    refusal = min(responses, key=_is_no_such_upload)
+    return S3Response(HTTPStatus.NO_CONTENT.value) if _is_no_such_upload(refusal) else refusal
 
 
 async def _send_request(

@@ -12,6 +12,7 @@ from rucket.backup.restore import is_backup
 from rucket.cli.cluster_backups import create_backup, has_cluster_backups
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
+from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
@@ -114,7 +115,7 @@ def backup(
             "devices"
         )
     for problem in report.problems:
-        typer.echo(f"LEFT OUT  {problem}")
+        typer.echo(f"LEFT OUT  {one_line(problem)}")
 
 
 def _print_result(location: str, result: BackupResult) -> None:

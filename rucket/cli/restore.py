@@ -12,6 +12,7 @@ from rucket.cli.cluster_backups import has_cluster_backups
 from rucket.cli.cluster_backups import restore as restore_cluster_backup
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
+from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging
 
@@ -97,7 +98,7 @@ def _print_restored(backup: ClusterBackup, report: RestoreReport) -> None:
         f"users, {report.access_key_count} access keys, {report.version_count} versions"
     )
     for problem in report.problems:
-        typer.echo(f"LEFT OUT  {problem}")
+        typer.echo(f"LEFT OUT  {one_line(problem)}")
     if report.left_out_count:
         typer.echo(f"{report.left_out_count} versions were not restored")
         raise typer.Exit(1)

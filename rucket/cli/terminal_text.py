@@ -6,6 +6,8 @@ from the end of a line, so code that prints a name within a line also calls `one
 
 from __future__ import annotations
 
+import codecs
+import io
 import re
 import sys
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
@@ -29,6 +31,9 @@ def one_line(text: str) -> str:
 
 class _EscapingStream:
     def __init__(self, stream: TextIO) -> None:
+        if isinstance(stream, io.TextIOWrapper) and codecs.lookup(stream.encoding).name == "ascii":
+            # Typer would write UTF-8 directly to the buffer of such a stream, without escaping.
+            stream.reconfigure(encoding="utf-8", errors="replace")
         self.unescaped = stream
 
     def write(self, text: str) -> int:

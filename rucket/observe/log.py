@@ -156,7 +156,10 @@ def _render_pretty(*, in_color: bool) -> Any:
         fields = "".join(f"  {name}={_printable(value)}" for name, value in event.items())
         color, end = (_COLORS.get(level, ""), _COLOR_END) if in_color else ("", "")
         line = f"{timestamp} {color}{level:<8}{end} {process:<12} {_printable(text)}{fields}"
-        return line if exception is None else f"{line}\n{exception}"
+        if exception is None:
+            return line
+        # The message can contain an object key. Indenting keeps it from looking like a log line.
+        return f"{line}\n" + "\n  ".join(map(_printable, exception.split("\n")))
 
     return render
 

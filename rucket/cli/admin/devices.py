@@ -19,6 +19,7 @@ from rucket.cli.admin.options import (
     print_table,
 )
 from rucket.cli.command_group import command_group
+from rucket.cli.terminal_text import one_line
 from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:
@@ -96,7 +97,7 @@ def forget(
         lost += response["objects"]
         if output is Format.TEXT:
             for each in response["objects"]:
-                typer.echo(f"LOST  {_describe(each)}")
+                typer.echo(f"LOST  {one_line(_describe(each))}")
     if yes:
         client.request("DELETE", "devices", str(number))
     if output is Format.JSON:

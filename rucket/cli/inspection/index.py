@@ -11,6 +11,7 @@ import typer
 from rucket.cli.admin.options import Format, print_json, print_table
 from rucket.cli.inspection.values import printable, time_of, to_json_line
 from rucket.cli.server_options import DataDirOption
+from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.disk.os_disk import OsDisk
@@ -173,4 +174,4 @@ def _print_row(
         return
     key_text = " ".join(f"{name}={printable(part)}" for name, part in row.key.items())
     content = "" if row.content is None else f"  {to_json_line(row.content)}"
-    typer.echo(f"{key_text}  {to_json_line(row.value)}{content}")
+    typer.echo(f"{one_line(key_text)}  {to_json_line(row.value)}{content}")

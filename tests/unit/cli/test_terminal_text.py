@@ -1,16 +1,21 @@
 """Text from users and other stores cannot control the terminal."""
 
 import argparse
+import io
 import json
 import sys
+from types import SimpleNamespace
 
 import pytest
 import typer
 
-from rucket.cli import main
-from rucket.cli.admin.options import print_fields, print_json, print_table
+from rucket.cli import main, restore
+from rucket.cli.admin import devices
+from rucket.cli.admin.options import Format, print_fields, print_json, print_table
+from rucket.cli.inspection import index
 from rucket.cli.terminal_text import escaping_output, unescaped
 from rucket.model.errors import OperatingError
+from rucket.observe.log import _render_pretty
 from rucket_platform.command_line import run_command
 from rucket_platform.errors import PlatformError
 
@@ -61,3 +66,41 @@ def test_json_keeps_its_values_and_progress_bars_keep_their_colors(capsys):
     output, errors = capsys.readouterr()
     assert _is_harmless(output)
     assert (json.loads(output), errors) == ({"key": _HOSTILE}, "\x1b[31m")
+
+
+def test_output_is_escaped_if_the_terminal_is_set_to_ascii(monkeypatch):
+    stream = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
+    monkeypatch.setattr(sys, "stdout", stream)
+    with escaping_output():
+        typer.echo(f"{_HOSTILE}\N{SNOWMAN}")
+
+    assert _is_harmless(stream.buffer.getvalue().decode())
+
+
+def test_a_key_cannot_forge_a_line_in_the_reports_of_losses_and_rows(monkeypatch, capsys):
+    key = "a\nforged"
+    lost = {"upload_id": "", "version_id": "", "bucket": "data", "key": key}
+    page = {"others_have_copies": False, "objects": [lost]}
+    row = SimpleNamespace(key={"key": key}, value=None, content=None)
+    monkeypatch.setattr(devices, "connect", lambda *_: SimpleNamespace(request=lambda *_: None))
+    monkeypatch.setattr(devices, "_number_of", lambda *_: 1)
+    monkeypatch.setattr(devices, "pages", lambda *_: [page])
+    monkeypatch.setattr(index, "read_full_row", lambda *_: row)
+    counts = {f"{name}_count": 0 for name in "bucket user access_key version left_out".split()}
+
+    devices.forget("disk", yes=True)
+    index._print_row(None, None, (b"", b""), Format.TEXT)
+    restore._print_restored(SimpleNamespace(name="b"), SimpleNamespace(problems=[key], **counts))
+
+    output = capsys.readouterr().out
+    assert (output.count("\nforged"), output.count(r"a\nforged")) == (0, 3)
+
+
+def test_a_key_in_a_logged_exception_is_escaped():
+    event = dict.fromkeys(("timestamp", "level", "process", "event"), "x")
+    exception = f"Traceback\nError: {_HOSTILE}\nforged"
+
+    text = _render_pretty(in_color=False)(None, "", event | {"exception": exception})
+
+    assert _is_harmless(text)
+    assert "\nforged" not in text

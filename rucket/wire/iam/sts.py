@@ -188,10 +188,13 @@ def _ends_with_role(call: Call, text: str) -> bool:
     owners: list[Requester | None] = [requester]
     if requester.is_anonymous:  # A web identity belongs to the account of its issuer.
         owners = [find_requester(context, it.account) for it in context.settings.issuers.values()]
+    text = unquote(text)
+    # In the ARN of a session, the session's name follows the role's name.
+    names = _NAME.findall(text)[-2 if "assumed-role/" in text else -1 :]
     with context.index.snapshot() as snapshot:
         return any(
             find_by_name(snapshot, owner.account_id, RecordType.ROLE, name)
-            for name in _NAME.findall(unquote(text))[-1:]
+            for name in names
             for owner in filter(None, owners)
         )
 

@@ -191,6 +191,8 @@ def test_a_web_identity_cannot_skip_a_role_through_a_malformed_arn(store):
     token = store.id_token(policy="readwrite")
     assert store.exchange(token, RoleArn="arn:aws:iam::$ACCOUNT:role/other") == "ok"
     assert store.exchange(token, RoleArn="arn:aws:iam::$ACCOUNT:role/narrow") == "ValidationError"
+    session_arn = "arn:aws:sts::$ACCOUNT:assumed-role/narrow/session"
+    assert store.exchange(token, RoleArn=session_arn) == "ValidationError"
 
 
 def _rule(effect, resource, element="Resource", **more):

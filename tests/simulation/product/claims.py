@@ -125,7 +125,7 @@ async def has_no_lag(deployment, region):
     model, contents = deployment.model, region.contents
     peers = _known_peers(deployment, region)
     written = {it for it in contents.versions if model.origins[it] is contents}
-    deleted = {it for it in contents.removed if model.deleted[it] is contents and not it.is_null}
+    deleted = {it for it in contents.deletions if model.deleted[it] is contents and not it.is_null}
     # Only the operator can remove a version that returned after its tombstone had been purged.
     deleted.difference_update(*(peer.contents.inherited for peer in peers))
     current = {
@@ -159,7 +159,7 @@ async def compare(deployment, region, *, reads_data=False):
     With ``--data``, the result also covers the losses that Rucket has not noticed yet.
     """
     peers = deployment.peers_of(region)
-    before = {it: (it.contents.versions, set(it.contents.removed)) for it in (region, *peers)}
+    before = {it: (it.contents.versions, it.contents.deletions) for it in (region, *peers)}
     losses = {it: set(it.lost_blobs if reads_data else it.known_losses) for it in (region, *peers)}
     request = json.dumps({"data": reads_data}).encode()
     token = json.loads((await region.require("POST", "/_geo/verify", request)).body)["token"]

@@ -119,6 +119,11 @@ class Contents:
         """Whether the region was restored from a backup, and has not joined its peers since."""
         return self.is_restored and joined_region_name(self.snapshot) != self.name
 
+    @property
+    def deletions(self):
+        """The removals that peers must receive. Rejoining undoes those in `expired_alone`."""
+        return self.removed - self.expired_alone - self.versions
+
     def watch(self, index_file):
         """Starts to observe the index of one of the region's nodes."""
         notify_others = index_file.on_commit

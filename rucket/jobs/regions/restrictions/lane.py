@@ -84,6 +84,7 @@ class RestrictionLane:
         self._now_s = ports.gateway.clock.monotonic_s
         self.stream_progress: Callable[[], DeliveryProgress | None] = lambda: None
         self._outbox: Outbox | None = None
+        self._saved: LaneProgress | None = None
         self._peer_version = 0
         self._reported: GrantOrder | None = None
         self._lost: StreamPosition | None = None
@@ -171,7 +172,8 @@ class RestrictionLane:
             return None
         note = stream_note(snapshot, ports.stream, PROGRESS_KEY)
         progress = LaneProgress(position, position.hlc)
-        return Outbox(ports.index, ports.log, LaneProgress.decode(note) if note else progress)
+        self._saved = LaneProgress.decode(note) if note else progress
+        return Outbox(ports.index, ports.log, self._saved)
 
     def _read(
         self, outbox: Outbox, recent: DeliveryProgress | None
@@ -208,6 +210,9 @@ class RestrictionLane:
             partial(ports.outgoing.build_batch, current, with_data=False, lane_page_hlc=page_hlc)
         )
         claimed = outbox.position if any(queued.values()) else None
+        if claimed is not None and holds_grants and self._lost is None:
+            # The other region may store the claim although its response is lost.
+            outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
         progress = msgspec.structs.replace(report.progress, claimed=claimed)
         order = msgspec.structs.replace(
             report,
@@ -265,11 +270,15 @@ class RestrictionLane:
 
     async def _save(self, outbox: Outbox, report: GrantOrder) -> None:
         if outbox.has_moved and outbox.is_empty and self._now_s() - self._saved_at_s >= _REFRESH_S:
-            progress = outbox.progress(report.progress.complete_hlc())
-            await self._ports.commit_notes(
-                StreamNote(PROGRESS_KEY, msgspec.msgpack.encode(progress))
-            )
+            await self._store(outbox.progress(report.progress.complete_hlc()))
             outbox.has_moved, self._saved_at_s = False, self._now_s()
+        elif self._saved is not None and self._saved.claimed_hlc < outbox.claimed_hlc:
+            # After a restart, the log may be too short to show that the claim was this region's.
+            await self._store(msgspec.structs.replace(self._saved, claimed_hlc=outbox.claimed_hlc))
+
+    async def _store(self, progress: LaneProgress) -> None:
+        await self._ports.commit_notes(StreamNote(PROGRESS_KEY, msgspec.msgpack.encode(progress)))
+        self._saved = progress
 
 
 def _ordered(

@@ -15,6 +15,7 @@ from rucket.model.configurations import (
     encode_configuration,
 )
 from rucket.model.delegation import Delegation
+from rucket.model.errors import RegionUnreachableError
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
 from rucket.service.geo.former_peers import record_removal_of_peers
@@ -171,6 +172,27 @@ async def test_a_restart_loses_no_grant(sites, is_log_truncated):
     await link.run_lane(10 if is_log_truncated else 1)
     if is_log_truncated:
         link.truncate_log()
+    link.restart()
+    await link.run_lane()
+    await link.deliver()
+    assert us.allows("other")
+
+
+async def test_a_restart_after_a_lost_response_loses_no_grant(sites, monkeypatch):
+    eu, us = await connected(sites, "eu", "us")
+    link = eu.links["us"]
+    send_changes = link.send_changes
+
+    async def lose_response(batch):
+        await send_changes(batch)
+        raise RegionUnreachableError("the link is cut")
+
+    await eu.delete("secret")
+    await eu.configure(POLICY, public(""))
+    with monkeypatch.context() as patch:
+        patch.setattr(link, "send_changes", lose_response)
+        await link.run_lane(1)
+    link.truncate_log()
     link.restart()
     await link.run_lane()
     await link.deliver()

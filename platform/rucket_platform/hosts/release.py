@@ -58,6 +58,7 @@ _LOAD_BALANCER_MODULES = (
     "__init__.py",
     "errors.py",
     "command_line.py",
+    "terminal_text.py",
     "clients/health.py",
     "clients/outbound_proxy.py",
     "front/*.py",

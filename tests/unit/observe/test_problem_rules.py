@@ -36,6 +36,12 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "ProcessMissing": [("process_up role=node", 1, 0)],
     "InternalErrors": [("errors_total code=InternalError", 0, 1)],
     "RequestsShed": [("requests_total operation=Shed", 0, 1)],
+    "CertificateExpiring": [
+        ("certificate_expiry_timestamp_seconds", _NOW_S + 14 * _DAY_S, _NOW_S + 14 * _DAY_S)
+    ],
+    "CertificateExpired": [("certificate_expiry_timestamp_seconds", _NOW_S + 1, _NOW_S + 1)],
+    "DiskSlow": [("storage_sync_probe_seconds", 0.2, 0.21)],
+    "NodeSlow": [("cluster_node_slow", 0, 1)],
     "DeviceFailed": [("storage_device_state state=lost", 0, 1)],
     "DeviceHanging": [("storage_device_hanging", 0, 1)],
     "DeviceNearlyFull": [

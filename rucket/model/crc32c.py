@@ -5,9 +5,12 @@ awscrt uses hardware CRC instructions and takes 14 µs per MiB.
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import awscrt.checksums  # type: ignore[import-untyped]
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 
 class _Crc32c(Protocol):
@@ -16,3 +19,11 @@ class _Crc32c(Protocol):
 
 crc32c: _Crc32c = awscrt.checksums.crc32c
 """Computes the CRC32C of `data`. Pass an earlier result as `previous` to continue a checksum."""
+
+continue_crc32c: Callable[[bytes, int], int] = getattr(
+    getattr(awscrt.checksums, "_awscrt", None), "checksums_crc32c", crc32c
+)
+"""Like `crc32c` with both arguments, but skips awscrt's Python wrapper if it can.
+
+Index rows are so short that the wrapper is a notable part of their cost.
+"""

@@ -116,11 +116,8 @@ class BatchedRows(Transaction):
 
     def _flush(self, table: Table) -> None:
         changes, self._changes[table] = self._changes[table], {}
-        written = []
-        for key in sorted(changes):  # Sorted keys tend to share a page.
-            row = changes[key]
-            if row is None:
+        keys = sorted(changes)  # Sorted keys tend to share a page.
+        for key in keys:
+            if changes[key] is None:
                 self._transaction.delete(table, key)
-            else:
-                written.append(row)
-        self._transaction.put_all(table, written)
+        self._transaction.put_all(table, [row for key in keys if (row := changes[key]) is not None])

@@ -12,7 +12,7 @@ import struct
 from contextlib import suppress
 from typing import Final
 
-from rucket.model.crc32c import crc32c
+from rucket.model.crc32c import continue_crc32c, crc32c
 from rucket.model.errors import CorruptRowError
 from rucket.ports.index import Row, Table
 
@@ -30,15 +30,15 @@ _ATTACHMENT_SEEDS: Final = {table: crc32c(bytes([table, 1])) for table in Table}
 
 def value_with_checksum(table: Table, key: bytes, content: bytes) -> bytes:
     """Returns the stored form of a value, with its checksum appended."""
-    return content + _CRC.pack(crc32c(key + content, _VALUE_SEEDS[table]) ^ len(key))
+    return content + _CRC.pack(continue_crc32c(key + content, _VALUE_SEEDS[table]) ^ len(key))
 
 
 def attachment_with_checksum(
     table: Table, key: bytes, stored_value: bytes, content: bytes
 ) -> bytes:
     """Returns the stored form of an attachment, bound to the row's `stored_value`."""
-    seed = crc32c(key + stored_value[-_CRC.size :], _ATTACHMENT_SEEDS[table])
-    return content + _CRC.pack(crc32c(content, seed) ^ len(key))
+    seed = continue_crc32c(key + stored_value[-_CRC.size :], _ATTACHMENT_SEEDS[table])
+    return content + _CRC.pack(continue_crc32c(content, seed) ^ len(key))
 
 
 def verified_value(table: Table, key: bytes, stored: bytes) -> bytes:
@@ -62,7 +62,7 @@ def verified_values(table: Table, rows: list[Row]) -> list[Row]:
         intact = [
             (key, stored[:-CHECKSUM_SIZE_BYTES])
             for key, stored in rows
-            if crc32c(key + stored, seed) == _RESIDUES[len(key)]
+            if continue_crc32c(key + stored, seed) == _RESIDUES[len(key)]
         ]
         if len(intact) == len(rows):
             return intact
@@ -86,7 +86,7 @@ def missing_attachment(table: Table, key: bytes) -> CorruptRowError:
 
 def _verified(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int) -> bytes:
     try:
-        if crc32c(key + binding + stored, seed) == _RESIDUES[len(key)]:
+        if continue_crc32c(key + binding + stored, seed) == _RESIDUES[len(key)]:
             return stored[: -_CRC.size]
     except (TypeError, IndexError):
         pass  # The data is not bytes, or the key is too long. The slow path decides.

@@ -191,23 +191,22 @@ class SqliteRows(ReadSnapshot, Transaction):
 
     @override
     def put_all(self, table: Table, rows: Sequence[FullRow]) -> None:
-        encoded_rows: list[tuple[bytes, bytes, bytes | int | None]] = []
-        for key, value, attachment in rows:
-            stored = value_with_checksum(table, key, value)
-            stored_attachment = (
-                attachment_with_checksum(table, key, stored, attachment) if attachment else None
+        encoded_rows = [
+            (
+                key,
+                stored := value_with_checksum(table, key, value),
+                attachment_with_checksum(table, key, stored, attachment) if attachment else None,
             )
-            if table in TABLES_WITH_ATTACHMENT:
-                encoded_rows.append(
-                    (
-                        key,
-                        stored,
-                        self._put_overflow(self._find_overflow(table, key), stored_attachment),
-                    )
-                )
-            else:
-                encoded_rows.append((key, stored, stored_attachment))
-        self._execute_many(_PUT[table], encoded_rows)
+            for key, value, attachment in rows
+        ]
+        if table not in TABLES_WITH_ATTACHMENT:
+            self._execute_many(_PUT[table], encoded_rows)
+            return
+        placed_rows = [
+            (key, value, self._put_overflow(self._find_overflow(table, key), attachment))
+            for key, value, attachment in encoded_rows
+        ]
+        self._execute_many(_PUT[table], placed_rows)
 
     @override
     def delete(self, table: Table, key: bytes) -> None:

@@ -35,7 +35,7 @@ _logger = logging.getLogger(__name__)
 
 
 class CertificateFile(NamedTuple):
-    """A PEM file and the setting that names it. The path is empty for a generated certificate."""
+    """A PEM file and the setting that names it."""
 
     setting: str
     path: str
@@ -49,6 +49,10 @@ class CertificateFile(NamedTuple):
     def is_reloaded(self) -> bool:
         """Whether the server uses a renewed file without a restart."""
         return self.setting == _SERVER or self.setting.startswith("database.")
+
+
+_GENERATED: Final = CertificateFile("internal", "memory")
+"""The certificate that a node generates. Prometheus would drop an empty path from its alerts."""
 
 
 def certificate_files(settings: Settings) -> list[CertificateFile]:
@@ -86,7 +90,7 @@ class CertificateWatch:
         self._warning_due_s: dict[CertificateFile, float] = {}
         if settings.cluster.is_enabled or settings.geo.is_enabled:
             lifetime_s = CERTIFICATE_LIFETIME_DAYS * _DAY_S
-            self._expiry_s[CertificateFile("internal", "")] = clock.wall_ms() / 1000 + lifetime_s
+            self._expiry_s[_GENERATED] = clock.wall_ms() / 1000 + lifetime_s
 
     async def run(self, tasks: Tasks) -> NoReturn:
         """Checks the certificates until cancelled."""
@@ -108,7 +112,7 @@ class CertificateWatch:
                 self._warning_due_s[file] = now_s + _DAY_S
                 _logger.warning(
                     "a certificate in %s (%s) %s on %s. Renew it%s",
-                    file.path or "memory",
+                    file.path,
                     file.setting,
                     "expires" if now_s < expiry_s else "expired",
                     f"{dt.datetime.fromtimestamp(expiry_s, dt.UTC):%Y-%m-%d at %H:%M} UTC",

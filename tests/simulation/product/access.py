@@ -11,6 +11,7 @@ import json
 import math
 from dataclasses import dataclass, field
 
+from rucket.state.grants.held_grants import held_grants
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.simulation.product.plan import SHARED, Feature
 from tests.simulator.errors import SimulationError
@@ -173,6 +174,15 @@ class AccessClient:
         """Checks the access of all users, when the regions have converged."""
         await self._deployment.gather(self._check_user(region, each) for each in self.users)
 
+    def _awaits_operator(self, region, user):
+        """Whether a user's key was still held in old state, which makes the hold permanent."""
+        key_id = user.credentials.access_key_id.encode()
+        return self._deployment.has_old_state and any(
+            any(each.is_lost for each in grant.awaited)
+            and any(row.key == key_id for row in grant.rows)
+            for grant in held_grants(region.contents.snapshot).values()
+        )
+
     async def _check_user(self, region, user):
         def survives(change):
             return not all(each.is_lost for each in change.known_s)
@@ -180,6 +190,8 @@ class AccessClient:
         is_revoked = any(map(survives, self._binding_revocations(user)))
         is_granted = user.changes and all(it.allows and survives(it) for it in user.changes)
         if not (is_revoked or is_granted):
+            return
+        if not is_revoked and self._awaits_operator(region, user):
             return
         self._deployment.claim_counts["revoked" if is_revoked else "granted"] += 1
 

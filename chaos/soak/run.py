@@ -94,8 +94,8 @@ class Soak:
             for each in work:
                 each.result()
             log("The load has ended. Waiting for the background work, and checking all objects.")
-            poll(lambda: not self._leftovers(), timeout_s=_DRAIN_TIMEOUT_S, pause_s_max=2.0)
-            record.leftovers = self._leftovers()
+            poll(lambda: not self._unfinished_work(), timeout_s=_DRAIN_TIMEOUT_S, pause_s_max=2.0)
+            record.unfinished = self._unfinished_work()
             self._check_listings(record, set().union(*threads.map(Client.read_all, clients)))
         for client in clients:
             record.checked_key_count += len(client.names)
@@ -194,7 +194,7 @@ class Soak:
                 )
             return dict(limits.read_node(server.pid, self._disks[number], metrics))
 
-    def _leftovers(self) -> list[str]:
+    def _unfinished_work(self) -> list[str]:
         s3, found = self._nodes[self._steady], []
         if next(keys_of(s3, Bucket=PLAIN, Prefix=EXPIRING), None):
             found.append("Expired objects remain.")

@@ -24,7 +24,7 @@ class Record:
         planned_count: The number of operations that make up half of that capacity.
         samples: Times, each with the highest value of every gauge among the nodes.
         wrong_objects: Wrong reads during the run, and wrong objects or listings at its end.
-        leftovers: The background work that had not finished some minutes after the load.
+        unfinished: The background work that had not finished some minutes after the load.
     """
 
     disks_bytes: int
@@ -38,7 +38,7 @@ class Record:
     restarts: list[Band] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
     wrong_objects: list[str] = field(default_factory=list)
-    leftovers: list[str] = field(default_factory=list)
+    unfinished: list[str] = field(default_factory=list)
 
     def points(self, gauge: Gauge) -> list[tuple[float, float]]:
         """Return a gauge's values over time."""
@@ -72,7 +72,7 @@ def judge(title: str, record: Record) -> Result:
         ),
         table_of(title, rows, (not check.is_met for check in checks)),
     ]
-    for found in (record.wrong_objects, record.leftovers, record.failures):
+    for found in (record.wrong_objects, record.unfinished, record.failures):
         blocks += [Items(tuple(found[:_EXAMPLES_MAX]))] if found else []
     blocks += (_chart(record, gauge) for gauge in GAUGES)
     exit_code = ExitCode.FAILED if failed else ExitCode.PASSED
@@ -99,7 +99,7 @@ def _checks(record: Record) -> Sequence[_Check]:
             failed_percent < _FAILED_PERCENT_MAX,
         ),
         at_most("Wrong objects", len(record.wrong_objects), 0),
-        at_most("Kinds of work left at the end", len(record.leftovers), 0),
+        at_most("Kinds of work left at the end", len(record.unfinished), 0),
         *(
             at_most(g.title, max((value for _, value in record.points(g)), default=None), g.limit)
             for g in GAUGES

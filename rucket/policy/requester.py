@@ -211,7 +211,7 @@ class Requester:
     def share_name(self) -> str:
         """The user whose share of a contended limit this requester uses.
 
-        A service key counts as its owner, and a session counts as whoever started it. All anonymous
+        A service key counts as its owner, and a session counts as its creator. All anonymous
         requests count as one user.
         """
         origin = None if self.session is None else self.session.origin

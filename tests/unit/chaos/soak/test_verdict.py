@@ -29,7 +29,7 @@ def test_a_run_at_the_limits_passes():
         ({"planned_count": 1200}, "Planned operations"),
         ({"failures": ["a timeout"] * 10}, "Operations that failed"),
         ({"wrong_objects": ["a key"]}, "Wrong objects"),
-        ({"leftovers": ["Expired objects remain."]}, "Kinds of work"),
+        ({"unfinished": ["Expired objects remain."]}, "Kinds of work"),
         *(
             ({"samples": [(0, {gauge: gauge.limit + 1}), (5, AT_THE_LIMITS)]}, gauge.title)
             for gauge in GAUGES

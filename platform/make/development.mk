@@ -3,16 +3,19 @@
 .PHONY: setup
 setup: .venv/installed ## Create .venv with the dependencies of Rucket, its tests and its tools
 
-.venv/installed: platform/locks/dev.txt
+# A project that links to this Makefile and to .venv has no pyproject.toml.
+.venv/installed: platform/locks/dev.txt $(wildcard pyproject.toml)
 	@exec 1>&2 # Keep stdout clean for targets such as `make -s env`.
+	install_rucket() { .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .; touch $@; }
+	# The dependencies are unchanged, but `rucket --version` reads the installed metadata.
+	if [ "$?" = pyproject.toml ]; then test -L .venv || install_rucket; exit; fi
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Rucket needs Python 3.11 or newer, but $(PYTHON) is $$($(PYTHON) --version). Choose another interpreter: make PYTHON=python3.12 …" >&2; exit 1; }
 	test ! -L .venv || { echo ".venv is a link to $$(readlink .venv), which other checkouts may be using, so it was not rebuilt. Run make in the checkout that owns it." >&2; exit 1; }
 	python=$(if $(filter file,$(origin PYTHON)),$$($(PYTHON) platform/rucket_platform/choose_python.py),$(PYTHON))
 	echo "Setting up .venv with $$($$python --version) from $$python (about half a minute) …"
 	$$python -m venv --clear .venv
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --require-hashes -r platform/locks/dev.txt
-	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
-	touch $@
+	install_rucket
 
 .PHONY: format
 format: .venv/installed ## Format the code

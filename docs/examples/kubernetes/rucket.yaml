@@ -19,8 +19,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 spec:
   maxUnavailable: 1
   selector:
@@ -43,8 +43,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 spec:
   maxUnavailable: 1
   selector:
@@ -68,8 +68,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 spec:
   maxUnavailable: 1
   selector:
@@ -91,8 +91,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/serviceaccount.yaml
@@ -104,8 +104,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/configmap.yaml
@@ -117,8 +117,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 data:
   rucket.toml: |
     [cluster]
@@ -1215,8 +1215,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -1229,8 +1229,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: default-rucket-zones}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1244,8 +1244,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1262,8 +1262,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1278,8 +1278,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-guard}
 subjects: [{kind: ServiceAccount, name: rucket-guard, namespace: "default"}]
 
@@ -1293,8 +1293,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-prepare}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1310,8 +1310,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 spec:
   type: ClusterIP
   selector:
@@ -1333,8 +1333,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1357,8 +1357,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
 spec:
   replicas: 1
   selector:
@@ -1398,7 +1398,7 @@ spec:
           tolerationSeconds: 20
       containers:
         - name: guard
-          image: rucket:0.3.0
+          image: rucket:0.4.0
           imagePullPolicy: IfNotPresent
           command: ["python3","/scripts/guard.py"]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1442,10 +1442,10 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: rucket-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: rucket-0.4.0
   annotations:
-    checksum/pod: 9bb5a1f3125999fa24f72c75704d6926950368a077e9859dc03b2bb7ab003f4a
+    checksum/pod: 4a8f63eacc8576b3d728b67c5d1ad941d62df25ea739db63b81dec065870031d
     rucket/drains-on-rollback: "true"
 spec:
   replicas: 3
@@ -1509,7 +1509,7 @@ spec:
       readinessGates: [{conditionType: rucket/rollout-may-continue}]
       initContainers:
         - name: prepare
-          image: rucket:0.3.0
+          image: rucket:0.4.0
           imagePullPolicy: IfNotPresent
           command: [python3, /config/prepare_pod.py]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1537,7 +1537,7 @@ spec:
             - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: rucket
-          image: rucket:0.3.0
+          image: rucket:0.4.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

@@ -22,8 +22,8 @@ from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.host_properties import lost_hosts
 from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.provider.monitoring import MonitoringKind
-from rucket_platform.provider.node import NodeKind
 from rucket_platform.settings_file.text_file import read_text
+from rucket_platform.substrates.disk_changes import DiskLayout
 from rucket_platform.substrates.helm_releases import volume_policy
 from rucket_platform.topology import DataRemoval
 
@@ -149,16 +149,19 @@ def permitted_state(
 
 
 def erased_data(token: str, state: Properties) -> str | None:
-    """Describe the data that the deletion of a resource has erased, if there was any."""
+    """Describe the data that the deletion of a resource has erased, if there was any.
+
+    A local node reports its directories itself (`NodeFiles.clean_up`), because it may keep some.
+    """
     if not may_erase(state):
         return None
     match token:
-        case NodeKind.token:
-            return f"the data of node {state['node']} in {state['data_dir']}"
         case HostNodeKind.token if (
             host := state["hosts"][state["node"]]["name"]
         ) not in lost_hosts():
-            return f"the data of node {state['node']} in {state['data_dir']} on host {host}"
+            layout = DiskLayout.from_settings(state["data_dir"], state.get("sections") or {})
+            directories = ", ".join(layout.directories)
+            return f"the data of node {state['node']} in {directories} on host {host}"
         case HelmReleaseKind.token:
             return f"the volumes of region {state['region']} in namespace {state['namespace']}"
         case MonitoringKind.token:

@@ -8,6 +8,7 @@ so it imports only the standard library.
 from __future__ import annotations
 
 import contextlib
+import json
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -77,6 +78,21 @@ def content_of(path: str) -> str:
 def holds_store(path: str) -> bool:
     """Whether a server has initialized this data directory, and the directory is not retired."""
     return content_of(path) == USED and (Path(path) / _IDENTITY).exists()
+
+
+def is_device_of(device: Path, data_dir: Path) -> bool:
+    """Whether the identity files show that a blob device belongs to a data directory."""
+    try:
+        owner = json.loads((device / _DEVICE_IDENTITY).read_bytes())["content"]["node_id"]
+        return bool(owner == json.loads((data_dir / _IDENTITY).read_bytes())["node_id"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return False
+
+
+def linked_entries(directory: Path) -> list[Path]:
+    """Return the symbolic links behind which `delete` would leave Rucket's files."""
+    names = dict.fromkeys(pattern.partition("/")[0] for pattern in _own_entries(directory))
+    return [directory / name for name in names if (directory / name).is_symlink()]
 
 
 def files_outside_stores(directory: Path) -> Iterator[Path]:

@@ -12,6 +12,7 @@ interrupted change continues where it stopped.
 
 from __future__ import annotations
 
+import logging
 import posixpath
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
@@ -35,6 +36,8 @@ MANUAL_MOVE_ADVICE = (
     "To move a single server's data, run `down` with `data: keep`, move the directory yourself, "
     "change `devices`, and run `up`."
 )
+
+_logger = logging.getLogger(__name__)
 
 
 class NodeDisks(Protocol):
@@ -137,7 +140,17 @@ def finish_disk_change(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
             f"not be checked: {error}. Run `up` again."
         ) from error
     if plan.deletes_data:
-        disks.erase(released, keep=planned)
+        _erase(plan, disks, released, keep=planned)
+
+
+def _erase(plan: NodePlan, disks: NodeDisks, paths: Sequence[str], keep: Sequence[str]) -> None:
+    """Empty the retired directories among `paths`, and report those that were emptied."""
+    retired = [path for path, content in disks.contents(paths).items() if content == RETIRED]
+    if retired:
+        disks.erase(retired, keep)
+        for path, content in disks.contents(retired).items():
+            if content != RETIRED:
+                _logger.warning("Erased the former data of node %s in %s.", plan.name, path)
 
 
 class _DiskChange:
@@ -165,7 +178,7 @@ class _DiskChange:
         self._require_usable_directories()
         keeps_data_dir = self._planned.data_dir == self._current.data_dir
         if keeps_data_dir and not _was_interrupted(self._current, self._members, self._disks):
-            self._disks.erase(self._added, keep=self._current.directories)
+            _erase(self._plan, self._disks, self._added, keep=self._current.directories)
             self._drain()
         elif self._members and not self._is_declared_lost():
             self._rebuild()
@@ -282,7 +295,7 @@ class _DiskChange:
                 raise
             disks.retire(self._current.directories)
             # A device belongs to its data directory, so the devices that stay start empty too.
-            disks.erase(self._planned.directories, keep=self._removed)
+            _erase(plan, disks, self._planned.directories, keep=self._removed)
             disks.run(plan)
             _wait_for_backfill(plan, self._members, self._peers)
 

@@ -174,6 +174,7 @@ class NodeFiles:
         """Delete the process record. With `delete_data`, also delete the data and the settings.
 
         The settings are kept with the data, because they contain the credentials for accessing it.
+        Each erased directory is logged, and so is data that had to be kept.
         """
         self.record.unlink(missing_ok=True)
         if delete_data:
@@ -189,20 +190,53 @@ class NodeFiles:
                 _logger.warning("Some of the node's files were not deleted: %s", error)
 
     def _delete(self, data_dir: Path) -> None:
+        if data_dir.is_symlink():
+            _report_link(data_dir)
+            return
         retired = [
             entry
             for entry in self.directory.iterdir()
             if data_directories.content_of(str(entry)) == data_directories.RETIRED
         ]
-        for directory in (data_dir, *retired):
-            if not directory.is_symlink():
-                data_directories.delete(directory)
+        # Devices come first, because only the data directory proves that they belong to this node.
+        for directory in (*self._own_devices(data_dir), data_dir, *retired):
+            self._erase(directory)
         data_directories.remove_entries(self.directory, _NODE_ENTRIES)
         # The data directory may have been several levels below the node's directory.
         for directory in (*data_dir.parents, self.directory):
             if directory.is_relative_to(self.directory):
                 with suppress(OSError):
                     directory.rmdir()
+
+    def _own_devices(self, data_dir: Path) -> Iterator[Path]:
+        """Yield the node's additional blob devices, and report those that it does not own."""
+        try:
+            tables = self.read_settings()["storage"]["devices"]
+            devices = [self.directory / table["path"] for table in tables]
+        except (KeyError, TypeError):  # There are no devices, or a manual edit has broken the list.
+            return
+        for device in devices:
+            if device in (data_dir, data_dir / "blobs"):
+                continue
+            if data_directories.is_device_of(device, data_dir):
+                yield device
+            else:
+                _logger.warning(
+                    "Did not erase %s, because it is not mounted or is not a device of node %s.",
+                    device,
+                    self.directory.name,
+                )
+
+    def _erase(self, directory: Path) -> None:
+        if directory.is_symlink():
+            _report_link(directory)
+            return
+        for link in data_directories.linked_entries(directory):
+            _report_link(link)
+        had_data = data_directories.content_of(str(directory)) != data_directories.EMPTY
+        data_directories.delete(directory)
+        if had_data:
+            _logger.warning("Erased the data of node %s in %s.", self.directory.name, directory)
 
     @contextmanager
     def staged_config(self, text: str) -> Iterator[Path]:
@@ -213,6 +247,15 @@ class NodeFiles:
             yield staged
         finally:
             staged.unlink(missing_ok=True)
+
+
+def _report_link(link: Path) -> None:
+    _logger.warning(
+        "Did not erase %s, because it is a symbolic link to %s. Delete the node's files there "
+        "manually.",
+        link,
+        os.path.realpath(link),
+    )
 
 
 def digest(config_text: str) -> str:

@@ -143,6 +143,13 @@ def test_erased_data_is_named(kind, expected):
     assert erased_data(f"rucket:platform:{kind}", STATES[kind]) == expected
 
 
+def test_the_erased_devices_of_a_host_are_named():
+    storage = {"devices": [{"path": "/srv/data/blobs"}, {"path": "/mnt/b"}]}
+    state = STATES["HostNode"] | {"sections": {"storage": storage}}
+
+    assert "in /srv/data, /mnt/b on host" in erased_data("rucket:platform:HostNode", state)
+
+
 def test_the_stack_file_is_found_as_pulumi_finds_it(tmp_path):
     (tmp_path / "Pulumi.yml").write_text("name: store\nstackConfigDir: stacks\n")
     (tmp_path / "stacks").mkdir()

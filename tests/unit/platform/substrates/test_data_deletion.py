@@ -1,5 +1,6 @@
 """A deployment deletes every file that Rucket creates, and no other file."""
 
+import json
 import re
 
 import pytest
@@ -91,3 +92,63 @@ def test_unrelated_files_in_a_node_directory_remain(tmp_path):
     NodeFiles(tmp_path).clean_up(tmp_path / "data", delete_data=True)
 
     assert files_in(tmp_path) == {"backups/monday", "log/node.log.incident"}
+
+
+def create_node(root, devices):
+    """Create a node whose settings list the given devices. Each value is the device's owner."""
+    create(root, ["node/data/wal/1.wal"])
+    (root / "node/data/rucket.json").write_text('{"node_id": "mine"}')
+    tables = ", ".join(f'{{path = "{root / name}"}}' for name in devices)
+    (root / "node/rucket.toml").write_text(f"[storage]\ndevices = [{tables}]\n")
+    for name, owner in devices.items():
+        create(root / name, ["files/00/1", "state/notes"])
+        if owner is not None:
+            (root / name / "device.json").write_text(json.dumps({"content": {"node_id": owner}}))
+    return NodeFiles(root / "node")
+
+
+def test_only_the_devices_of_the_node_are_erased_and_reported(tmp_path, caplog):
+    node = create_node(tmp_path, {"own": "mine", "foreign": "theirs", "unmounted": None})
+
+    node.clean_up(node.directory / "data", delete_data=True)
+
+    assert files_in(tmp_path) == {
+        *("own/state/notes", "unmounted/files/00/1", "unmounted/state/notes"),
+        *("foreign/device.json", "foreign/files/00/1", "foreign/state/notes"),
+    }
+    assert [line for line in caplog.messages if "Erased" in line] == [
+        f"Erased the data of node node in {tmp_path / name}." for name in ("own", "node/data")
+    ]
+    assert f"Did not erase {tmp_path / 'unmounted'}" in caplog.text
+
+
+def test_a_linked_data_directory_keeps_its_devices_and_settings(tmp_path, caplog):
+    node = create_node(tmp_path, {"own": "mine"})
+    data = node.directory / "data"
+    data.symlink_to(data.rename(tmp_path / "disk"))
+    before = files_in(tmp_path)
+
+    node.clean_up(data, delete_data=True)
+
+    assert files_in(tmp_path) == before
+    assert "Erased" not in caplog.text
+    assert f"{data}, because it is a symbolic link to {tmp_path / 'disk'}" in caplog.text
+
+
+@pytest.mark.parametrize("name", ["node/data/blobs", "node/data/wal", "own"])
+def test_data_behind_a_symbolic_link_is_reported_as_kept(tmp_path, caplog, name):
+    node = create_node(tmp_path, {"own": "mine", "node/data/blobs": "mine"})
+    link = tmp_path / name
+    link.symlink_to(link.rename(tmp_path / "disk"))
+    before = files_in(tmp_path / "disk")
+
+    node.clean_up(node.directory / "data", delete_data=True)
+
+    assert files_in(tmp_path / "disk") == before
+    assert caplog.text.count(f"{link}, because it is a symbolic link") == 1
+
+
+def test_a_missing_data_directory_is_not_reported_as_erased(tmp_path, caplog):
+    NodeFiles(tmp_path).clean_up(tmp_path / "unmounted", delete_data=True)
+
+    assert "Erased" not in caplog.text

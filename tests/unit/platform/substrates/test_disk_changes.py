@@ -220,3 +220,18 @@ def test_erasing_spares_live_data_and_a_directory_that_holds_a_new_one(tmp_path:
     data_directories.erase(str(old), keep=[str(link / "new")])
 
     assert (old / "new").exists()
+
+
+@pytest.mark.parametrize(("deletes_data", "erased"), [(False, "b"), (True, "b a")])
+def test_a_disk_change_reports_the_erased_directories(tmp_path, caplog, deletes_data, erased):
+    cluster = ScriptedCluster(tmp_path, "a b")
+    former = str(tmp_path / "a"), str(tmp_path / "b")
+    plan = cluster.plan("new b", former_directories=former, deletes_data=deletes_data)
+
+    change_disks(plan, cluster, cluster)
+    finish_disk_change(plan, cluster, cluster)
+    finish_disk_change(plan, cluster, cluster)
+
+    assert [line for line in caplog.messages if "Erased" in line] == [
+        f"Erased the former data of node eu-1 in {tmp_path / name}." for name in erased.split()
+    ]

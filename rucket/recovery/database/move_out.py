@@ -62,11 +62,15 @@ def move_out(node: StoppedNode, *, is_confirmed: bool) -> str:
             return (
                 "The database at database.url lacks the tables of this node's move. Node "
                 f"{node.name} would return to the metadata that it had before the move. If the "
-                "cluster has ever run with a database, correct the URL instead."
+                "cluster has ever run with a database, correct the URL instead. Run this command "
+                "without --yes on every node first, and continue only if no node refuses."
             )
         _restore_archive(node, abandoned)
         node.unbind()
-        return f"The move into the database is cancelled on node {node.name}. {_NEXT_STEP}"
+        return (
+            f"The move into the database is cancelled on node {node.name}. {_NEXT_STEP} If any "
+            "node refuses, do not start this node, because its metadata lacks later writes."
+        )
     bound, head = node.read_state()
     if bound is None or head is None:
         return f"Node {node.name} does not use a database. {_NEXT_STEP}"
@@ -97,10 +101,13 @@ def _signature(node: StoppedNode) -> bytes:
 
 
 def _abandoned_move(node: StoppedNode) -> Mark | None:
-    """Returns the binding if it belongs to a move whose tables are gone and were never used.
+    """Returns the binding if it belongs to a move whose tables are gone and unused by this node.
 
-    A node that has run with the database has recorded a term. A writer needs a majority of such
-    nodes, so the remaining nodes cannot form a Raft cluster with outdated metadata.
+    A node that has run with the database has recorded a term, and refuses the cancellation. The
+    other nodes cannot know that. A writer needs only a majority of the nodes in service, which may
+    exclude a majority of the former voters, such as three of the five voters among twelve nodes.
+    Those voters could form a Raft cluster with outdated metadata, so the messages tell the operator
+    to check every node.
     """
     bound = read_binding(node.directory.disk, node.directory.database_binding)
     if bound is None or bound.term or not _has_embedded_log(node, bound):

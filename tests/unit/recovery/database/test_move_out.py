@@ -65,3 +65,11 @@ def test_a_node_that_has_used_the_database_keeps_its_old_metadata_archived(node,
     with pytest.raises(OperatingError, match="has no Rucket tables"):
         move_out(node, is_confirmed=True)
     assert not segment_names(node.directory.disk, node.directory.log)
+
+
+def test_a_cancellation_without_tables_requires_every_node_to_agree(node):
+    """Three of five voters form a Raft quorum, even if the other nodes used the database."""
+    _prepare_and_drop_tables(node, term=0)
+
+    assert "without --yes on every node" in move_out(node, is_confirmed=False)
+    assert "If any node refuses, do not start" in move_out(node, is_confirmed=True)

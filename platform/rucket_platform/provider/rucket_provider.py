@@ -78,6 +78,7 @@ from rucket_platform.provider.properties import (
     is_unknown,
     to_engine,
 )
+from rucket_platform.provider.region_contents import refresh_content
 from rucket_platform.provider.region_removal import lost_regions
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.replication_shutdown import check_replication_shutdown
@@ -248,7 +249,13 @@ class RucketProvider(Provider):
         """Read a resource for a refresh or an import."""
         kind = self._kind(request.type)
         state, inputs = from_engine(request.properties), from_engine(request.inputs)
-        found = await asyncio.to_thread(_read, kind, request.resource_id, state, inputs)
+        if self._connection is not None and state and kind.token not in _LAYOUTS:
+            recorded = ReadResult(state, inputs)
+            found = await asyncio.to_thread(
+                refresh_content, self._connection, kind, request.resource_id, recorded
+            )
+        else:
+            found = await asyncio.to_thread(_read, kind, request.resource_id, state, inputs)
         if found is None:
             # An empty ID reports that the resource no longer exists.
             return ReadResponse("")

@@ -1,0 +1,81 @@
+"""A region that cannot serve a refresh must not block the `up` that repairs it."""
+
+import asyncio
+
+import pytest
+from pulumi.provider.experimental.provider import ConfigureRequest, ReadRequest
+
+from rucket_platform.errors import PlatformError
+from rucket_platform.provider.properties import from_engine, to_engine
+from rucket_platform.provider.rucket_provider import RucketProvider
+from tests.support.stub_server import StubHandler, StubServer
+from tests.unit.platform.provider.fake_nodes import FakeSubstrate, urn
+
+STATES = {
+    "Bucket": {"bucket": "name"},
+    "User": {"user": "name"},
+    "UserKeys": {"user": "name", "key_count": 1},
+    "IamUser": {"user": "name", "key_count": 1},
+    "IamGroup": {"group": "name"},
+}
+
+
+class RejectsTheKey(StubHandler):
+    accepted_paths = ("/minio/health/ready",)
+    status = 403
+
+    def do_GET(self):
+        self.read_body()
+        if self.path in self.accepted_paths:
+            self.respond_json(
+                200, dict.fromkeys(("version", "region", "node_id", "started_at"), "")
+            )
+        else:
+            self.respond(self.status, b"<Error><Code>Refused</Code></Error>")
+
+    do_HEAD = do_POST = do_GET
+
+
+class RefusesOnlyTheResource(RejectsTheKey):
+    accepted_paths = ("/minio/health/ready", "/_admin/v1/info")
+
+
+class HasNoQuorum(RejectsTheKey):
+    accepted_paths = ("/_admin/v1/info",)
+    status = 503
+
+
+def _read(kind, state, handler, *, node_count=1):
+    provider = RucketProvider(FakeSubstrate())
+    properties = to_engine(state, frozenset())
+    with StubServer(handler) as server:
+        region = {
+            "endpoint": server.url,
+            "other_endpoints": " ".join([server.url] * (node_count - 1)),
+            **dict.fromkeys(("s3_region", "access_key_id", "secret_access_key"), "old"),
+        }
+        arguments = to_engine(region, frozenset())
+        asyncio.run(provider.configure(ConfigureRequest({}, arguments, True, True)))  # noqa: FBT003
+        request = ReadRequest(urn(f"rucket:platform:{kind}"), "name", properties, properties)
+        return from_engine(asyncio.run(provider.read(request)).properties)
+
+
+@pytest.mark.parametrize("kind", STATES)
+def test_the_state_is_kept_if_a_node_rejects_the_recorded_root_key(kind, caplog):
+    assert _read(kind, STATES[kind], RejectsTheKey) == STATES[kind]
+    assert "was not checked for drift" in caplog.text
+
+
+@pytest.mark.parametrize(("kind", "node_count"), [("Bucket", 3), ("User", 3), ("User", 1)])
+def test_the_state_is_kept_if_no_node_is_ready(kind, node_count):
+    assert _read(kind, STATES[kind], HasNoQuorum, node_count=node_count) == STATES[kind]
+
+
+def test_a_healthy_region_that_refuses_one_resource_fails_the_refresh():
+    with pytest.raises(PlatformError, match=r"403|Refused"):
+        _read("Bucket", STATES["Bucket"], RefusesOnlyTheResource, node_count=3)
+
+
+def test_an_import_fails_if_the_key_is_rejected():
+    with pytest.raises(PlatformError, match=r"403|Refused"):
+        _read("Bucket", {}, RejectsTheKey)

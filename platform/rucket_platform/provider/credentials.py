@@ -5,7 +5,8 @@ region's nodes. The file keeps data accessible after a `destroy` with `data: kee
 Kubernetes, this is the only local file, and each checkout that deploys the region gets a copy.
 
 Replicating regions share their credentials. A new region gets them from the `Replication` resource
-(see `provider/replication.py`), and an existing region keeps its own.
+(see `provider/replication.py`), and follows their rotation. A region that already had other
+credentials keeps them.
 
 For a cluster, the resource also holds the secret that authenticates the nodes to each other. If the
 cluster grew from a single node, the resource holds that node's sealing key too. The resource
@@ -87,7 +88,7 @@ class CredentialsKind:
         Outside Kubernetes, changing the directory replaces the resource instead.
         """
         in_place = changed(("data", "stored", "members", *_GIVEN), state, inputs)
-        effects = dict.fromkeys(in_place, Effect.UPDATE)
+        effects = dict.fromkeys((*in_place, *rotated_keys(state, inputs)), Effect.UPDATE)
         move_effect = Effect.UPDATE if inputs.get("in_kubernetes") else Effect.REPLACE
         return effects | dict.fromkeys(changed(("directory",), state, inputs), move_effect)
 
@@ -96,7 +97,7 @@ class CredentialsKind:
         known = _merged_state(state, Path(inputs["directory"]))
         _require_enough_members(known, inputs)
         unknown = dict.fromkeys(_keys(inputs), UNKNOWN)
-        return _state(inputs, {**unknown, **state, **given_pair(inputs)}, stored=True)
+        return _state(inputs, {**unknown, **state, **declared_pair(state, inputs)}, stored=True)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Use the given credentials, or credentials retained from an earlier deployment.
@@ -138,9 +139,8 @@ class CredentialsKind:
         directory = Path(inputs["directory"])
         known = _merged_state(state, directory)
         _require_enough_members(known, inputs)
-        state = _state(
-            inputs, {**_generated(), **_shared(inputs), **known, **given_pair(inputs)}, stored=True
-        )
+        values = {**_generated(), **_shared(inputs), **known, **declared_pair(state, inputs)}
+        state = _state(inputs, values, stored=True)
         sealing_key = stored_sealing_key(directory)
         if inputs.get("members") and not known.get("members"):
             sealing_key = _standalone_sealing_key(directory, inputs["members"])
@@ -201,6 +201,21 @@ def _keys(values: Mapping[str, Any]) -> tuple[str, ...]:
 def given_pair(inputs: Properties) -> dict[str, str]:
     """Return the root credentials from the stack file, or an empty dict if it has none."""
     return _pair(inputs, _GIVEN)
+
+
+def declared_pair(state: Properties, inputs: Properties) -> dict[str, str]:
+    """Return the root credentials that a region must use, or an empty dict to keep its own.
+
+    It is enough for one replicating region to declare new credentials. The other regions must
+    follow, because the old key would otherwise still give access to all data.
+    """
+    return given_pair(inputs) or (_shared(inputs) if rotated_keys(state, inputs) else {})
+
+
+def rotated_keys(state: Properties, inputs: Properties) -> list[str]:
+    """Return the changed inputs of the shared credentials, if the region uses these credentials."""
+    uses_shared_pair = bool(_shared(state)) and _shared(state) == _pair(state, _PAIR)
+    return changed(_SHARED, state, inputs) if uses_shared_pair and _shared(inputs) else []
 
 
 def generated_pair() -> dict[str, str]:

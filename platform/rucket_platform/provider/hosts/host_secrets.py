@@ -19,7 +19,12 @@ from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.peers import LOST_HOSTS
 from rucket_platform.invocation import command
-from rucket_platform.provider.credentials import generated_pair, given_pair
+from rucket_platform.provider.credentials import (
+    declared_pair,
+    generated_pair,
+    given_pair,
+    rotated_keys,
+)
 from rucket_platform.provider.host_properties import host_of, lost_hosts
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.region_removal import (
@@ -73,13 +78,15 @@ class HostSecretsKind:
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update all changed properties in place."""
-        return dict.fromkeys(changed(("nodes", "pods", *_GIVEN), state, inputs), Effect.UPDATE)
+        keys = changed(("nodes", "pods", *_GIVEN), state, inputs)
+        return dict.fromkeys((*keys, *rotated_keys(state, inputs)), Effect.UPDATE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. A secret is unknown until it has been loaded or generated."""
         _require_enough_members(_names(state), inputs)
         _require_same_hosts(state, inputs)
-        return {**dict.fromkeys(_PERSISTED_KEYS, UNKNOWN), **state, **inputs, **given_pair(inputs)}
+        unknown = dict.fromkeys(_PERSISTED_KEYS, UNKNOWN)
+        return {**unknown, **state, **inputs, **declared_pair(state, inputs)}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Take the secrets from the inputs, the hosts or other regions, or else generate them."""
@@ -108,7 +115,8 @@ class HostSecretsKind:
                 f"{resource_id} can't be imported. No import is needed, because `up` reads "
                 "existing secrets from the hosts."
             )
-        return ReadResult(state, inputs)
+        # Enabling replication adds these inputs without an update.
+        return ReadResult(state | {key: inputs[key] for key in _SHARED if key in inputs}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Keep the secrets unless the inputs specify different credentials."""
@@ -120,7 +128,7 @@ class HostSecretsKind:
         if len(_names(state)) == 1 and len(_names(inputs)) > 1 and inputs["section"] == CLUSTER:
             sealing_key = _sealing_key(_fetch_settings(inputs), inputs)
         persisted = {key: state[key] for key in _PERSISTED_KEYS}
-        return {**inputs, **persisted, **given_pair(inputs), "sealing_key": sealing_key}
+        return {**inputs, **persisted, **declared_pair(state, inputs), "sealing_key": sealing_key}
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Do nothing, because the nodes keep or delete the secrets along with their data."""

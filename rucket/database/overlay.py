@@ -124,11 +124,6 @@ class Overlay(Transaction):
         }
 
     @override
-    def get(self, table: Table, key: bytes) -> bytes | None:
-        row = self.get_with_attachment(table, key)
-        return None if row is None else row[0]
-
-    @override
     def get_with_attachment(self, table: Table, key: bytes) -> StoredRow | None:
         changes = self._changes[table]
         if key in changes:

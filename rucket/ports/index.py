@@ -135,7 +135,8 @@ class Snapshot(Protocol):
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         """Returns the value at `key`, or None."""
-        ...
+        row = self.get_with_attachment(table, key)
+        return None if row is None else row[0]
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         """Returns the value at `key` and its attachment, which may be empty."""

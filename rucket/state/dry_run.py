@@ -52,11 +52,6 @@ class _ReadingTransaction(Transaction):
         self._changed: set[Table] = set()
 
     @override
-    def get(self, table: Table, key: bytes) -> bytes | None:
-        row = self.get_with_attachment(table, key)
-        return None if row is None else row[0]
-
-    @override
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         self._stop_if_changed(table)
         return self._load(table, key)

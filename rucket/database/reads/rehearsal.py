@@ -34,11 +34,6 @@ class Rehearsal(Snapshot):
         return len(self.missing_keys) + len(self.missing_ranges)
 
     @override
-    def get(self, table: Table, key: bytes) -> bytes | None:
-        row = self.get_with_attachment(table, key)
-        return None if row is None else row[0]
-
-    @override
     def get_with_attachment(self, table: Table, key: bytes) -> StoredRow | None:
         stored = stored_key(table, key)
         if stored not in self._rows:

@@ -101,11 +101,6 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
         return 0 if self._head is None else self._head.mark.position
 
     @override
-    def get(self, table: Table, key: bytes) -> bytes | None:
-        row = self.get_with_attachment(table, key)
-        return None if row is None else row[0]
-
-    @override
     def get_with_attachment(self, table: Table, key: bytes) -> StoredRow | None:
         stored = stored_key(table, key)
         if stored not in self._rows:

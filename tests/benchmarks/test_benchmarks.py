@@ -126,6 +126,8 @@ def test_comparing_equal_regions_needs_few_bytes_and_constant_memory(tmp_path_fa
     [
         "blob_writes --rounds 1 --seconds 0.05 --processes 1 --threads 1",
         "engines --engines sqlite --objects 200 --seconds 0.05",
+        "growth --objects 50 --rounds 1 --operations --only scrub",
+        "refill --objects 300",
         "region_comparison 100",
         "request_path --only DELETE",
         "small_objects_store --objects 200",

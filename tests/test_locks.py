@@ -12,6 +12,10 @@ from packaging.version import Version
 
 _ROOT = Path(__file__).parent.parent
 _LOCKS = _ROOT / "platform" / "locks"
+_USED_INTERNALS = {
+    *("aiohttp", "awscrt", "botocore", "kafka-python", "locust", "msgspec", "pika"),
+    *("prometheus-client", "pulumi", "pysyncobj", "starlette", "testcontainers", "typer"),
+}
 
 
 def _locked() -> dict[str, set[str]]:
@@ -53,3 +57,17 @@ def test_the_lowest_versions_are_those_that_are_tried() -> None:
     tried = {name: Version(version) for name, version in lines if name in declared}
 
     assert tried == declared
+
+
+def test_dependencies_with_used_internals_have_upper_bounds_that_admit_the_lock() -> None:
+    project = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
+    groups = [project["dependencies"], *project["optional-dependencies"].values()]
+    declared = [Requirement(text) for group in groups for text in group]
+    lock = (_LOCKS / "dev.txt").read_text()
+    locked = dict(re.findall(r"^([a-z0-9-]+)==(\S+)", lock, re.MULTILINE))
+
+    assert {each.name for each in declared} >= _USED_INTERNALS
+    for each in declared:
+        if each.name in _USED_INTERNALS:
+            assert locked[each.name] in each.specifier, each
+            assert "9999" not in each.specifier, each

@@ -7,7 +7,8 @@ orphans job. If a device is unavailable, the job returns to the skipped records 
 works again.
 
 A node with a full disk can neither store nor apply new records. It reads them from its peers
-instead, so it can free space without writing anything.
+instead, so it can free space without writing anything. It ignores a peer with a different history,
+whose garbage may include blobs that this node still references.
 """
 
 from __future__ import annotations
@@ -80,6 +81,7 @@ class MissedDeletions:
         self._is_current = is_current
         self._bookmark = bookmark
         self._position = 0
+        self._last_read = 0, 0  # The sequence number and HLC timestamp of a record.
         self._is_resumed = False
         self._unsettled: tuple[int, float] | None = None
         # For each unavailable device, the first deletions that failed and their log position.
@@ -97,9 +99,9 @@ class MissedDeletions:
         context, tasks = self._context, self._context.tasks
         started_s = context.clock.monotonic_s()
         with context.index.snapshot() as snapshot:
-            applied, _ = applied_position(snapshot)
+            applied, applied_hlc = applied_position(snapshot)
         await self._return_to_skipped_records()
-        entries = await tasks.run_blocking(self._read, applied)
+        entries = await tasks.run_blocking(self._read, applied, applied_hlc)
         if not entries:
             await self._save_position(applied)
             return StepResult(INTERVAL_S)
@@ -120,6 +122,7 @@ class MissedDeletions:
 
         await for_each_concurrently(tasks, parts, remove_from, len(parts))
         self._position = entries[-1].sequence_number
+        self._last_read = self._position, entries[-1].hlc
         await self._save_position(applied)
         pause_s = min(context.clock.monotonic_s() - started_s, _STEP_PAUSE_S_MAX)
         return StepResult(INTERVAL_S if self._position == applied else pause_s, len(entries))
@@ -153,7 +156,7 @@ class MissedDeletions:
         skipped = (position for position, _ in self._skipped.values())
         self._unsettled = min(self._position, applied, *skipped), now_s
 
-    def _read(self, applied: int) -> Sequence[LogEntry]:
+    def _read(self, applied: int, applied_hlc: int) -> Sequence[LogEntry]:
         """Reads the next committed records, if any are available. This call blocks."""
         if self._bookmark is not None and not self._is_resumed:
             saved, self._is_resumed = self._bookmark.read(), True
@@ -163,10 +166,17 @@ class MissedDeletions:
                 return self._log.read(self._position, applied, _STEP_SIZE_BYTES)
             except LogPositionLostError as error:
                 self._position = max(self._position + 1, error.first_sequence_number - 1)
-        if not self._is_current():
-            for peer in self._peers():
-                try:
-                    return peer.read_log(self._position)
-                except DeviceError:
-                    continue  # The peer is unreachable or does not have the records.
+        if self._is_current():
+            return ()
+        is_continued = applied < self._position == self._last_read[0]
+        self._position, hlc = self._last_read if is_continued else (applied, applied_hlc)
+        return self._read_from_peers(self._position, hlc)
+
+    def _read_from_peers(self, after: int, hlc: int) -> Sequence[LogEntry]:
+        """Reads from a peer in whose log the record `after` has the timestamp `hlc`."""
+        for peer in self._peers():
+            with suppress(DeviceError):  # The peer is unreachable or does not have the records.
+                entries = peer.read_log(after)
+                if not after or peer.read_log(after - 1)[0].hlc == hlc:
+                    return entries
         return ()

@@ -19,6 +19,7 @@ from rucket.service.gc_watermark import publish_watermark_periodically
 from rucket.service.open_readers import OpenReaders
 from rucket.service.s3.ingest import applied_hlc
 from rucket.state.commands import DeleteObject, ForgetGarbage, encode_command
+from rucket.state.rows import applied_position
 from tests.unit.fakes import FakeClock
 from tests.unit.service.world import World
 from tests.unit.state.applied_log import an_id
@@ -135,12 +136,15 @@ def test_a_node_that_becomes_unreachable_after_a_stall_is_waited_for() -> None:
     assert floors == [50, 70, 50]
 
 
+@pytest.mark.parametrize("has_same_history", [True, False])
 @pytest.mark.parametrize("is_current", [True, False])
-def test_a_node_repeats_the_deletions_in_the_log(*, is_current: bool) -> None:
+def test_a_node_repeats_the_deletions_in_the_log(is_current, has_same_history):
     """A node that cannot catch up also reads the records of a peer, and commits nothing."""
     world = World()
     for name in ("second", "third"):
         world.make_bucket(name)
+    applied, hlc = world.gateway.index.read(applied_position)
+    first_hlc = hlc - applied + (not has_same_history)
     missed, later, alive = (BlobId(an_id(number)) for number in range(3))
     world.blobs.finished.update(dict.fromkeys((missed, later, alive), b"data"))
     commands = {
@@ -152,7 +156,7 @@ def test_a_node_repeats_the_deletions_in_the_log(*, is_current: bool) -> None:
     def read(after: int, *_: int) -> list[LogEntry]:
         if after + 1 < min(commands):
             raise LogPositionLostError(after, min(commands))
-        return [LogEntry(after + 1, 0, encode_command(commands[after + 1]))]
+        return [LogEntry(after + 1, first_hlc + after + 1, encode_command(commands[after + 1]))]
 
     def unreachable(_: int) -> list[LogEntry]:
         raise DeviceUnavailableError("unreachable")
@@ -164,7 +168,8 @@ def test_a_node_repeats_the_deletions_in_the_log(*, is_current: bool) -> None:
     for _ in commands:
         world.run(job.step())
 
-    assert set(world.blobs.finished) == ({later, alive} if is_current else {alive})
+    follows_peer = has_same_history and not is_current
+    assert set(world.blobs.finished) == ({alive} if follows_peer else {later, alive})
     assert len(world.commits.commands) == command_count
 
 

@@ -12,6 +12,7 @@ discarded. `compact_before` selects the summary record that becomes the new star
 from __future__ import annotations
 
 import zlib
+from bisect import bisect_left
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -166,7 +167,7 @@ class RaftLog:
         self.entries: list[Entry] = []
         self._sequence_numbers: list[int] = []
         self._members: list[tuple[int, frozenset[str]]] = []
-        self._size_bytes = 0
+        self._end_offsets: list[int] = []  # The running total of the entries' sizes.
         self._records: list[_Record] = []
         self._needs_sync = False
         self._is_commit_unwritten = False
@@ -212,7 +213,7 @@ class RaftLog:
     @property
     def size_bytes(self) -> int:
         """The approximate disk space of the entries."""
-        return self._size_bytes
+        return self._end_offsets[-1] - self._end_offsets[0]
 
     def term_at(self, index: int) -> int | None:
         """Returns the term of an entry, or None if the entry is not in the log."""
@@ -265,12 +266,7 @@ class RaftLog:
 
     def compaction_index(self, size_bytes: int) -> int:
         """Returns the index up to which the log must be compacted to retain about `size_bytes`."""
-        retained_bytes = 0
-        for entry in reversed(self.entries):
-            retained_bytes += _stored_size_bytes(entry.command)
-            if retained_bytes > size_bytes:
-                return entry.index
-        return self.first_index
+        return self.first_index + bisect_left(self._end_offsets, self._end_offsets[-1] - size_bytes)
 
     def members_at(self, index: int) -> frozenset[str]:
         """Returns the set of voters that is in effect once the given entry is applied."""
@@ -338,13 +334,12 @@ class RaftLog:
                 self.entries.append(Entry(command, index, term))
                 count = command_count(command)
                 self._sequence_numbers.append(self._sequence_numbers[-1] + count)
-                self._size_bytes += _stored_size_bytes(command)
+                self._end_offsets.append(self._end_offsets[-1] + _stored_size_bytes(command))
                 if command[:1] == MEMBERSHIP_CHANGE:
                     self._members.append((index, members_after(self._members[-1][1], command)))
             case _Truncated(index):
                 start = index - self.first_index
-                self._size_bytes -= _total_size_bytes(self.entries[start:])
-                del self.entries[start:], self._sequence_numbers[start:]
+                del self.entries[start:], self._sequence_numbers[start:], self._end_offsets[start:]
                 self._summaries = [summary for summary in self._summaries if summary[0] < index]
                 self._members = [change for change in self._members if change[0] < index]
             case _Voted(term, voted_for):
@@ -377,7 +372,7 @@ class RaftLog:
         self.entries = [Entry(NO_OP, snapshot_metadata.index, snapshot_metadata.term)]
         self._sequence_numbers = [snapshot_metadata.sequence_number]
         self._members = [(snapshot_metadata.index, frozenset(snapshot_metadata.members))]
-        self._size_bytes = 0
+        self._end_offsets = [0]
 
     # --- Persistence
     def take_unwritten(self) -> list[bytes]:
@@ -432,9 +427,8 @@ class RaftLog:
         new_first_index, record_number = eligible[-1]
         metadata = self.snapshot_metadata_at(new_first_index)
         start = new_first_index - self.first_index
-        self._size_bytes -= _total_size_bytes(self.entries[1 : start + 1])
         self.entries[: start + 1] = [Entry(NO_OP, metadata.index, metadata.term)]
-        del self._sequence_numbers[:start]
+        del self._sequence_numbers[:start], self._end_offsets[:start]
         later = [change for change in self._members if change[0] > new_first_index]
         self._members = [(new_first_index, frozenset(metadata.members)), *later]
         self._summaries = [summary for summary in self._summaries if summary[1] >= record_number]
@@ -466,10 +460,6 @@ class RaftLog:
 
 def _stored_size_bytes(payload: bytes) -> int:
     return max(len(payload), RECORD_SIZE_BYTES_MIN)
-
-
-def _total_size_bytes(entries: Iterable[Entry]) -> int:
-    return sum(_stored_size_bytes(entry.command) for entry in entries)
 
 
 def _decode(record: LogEntry) -> _Record:

@@ -42,3 +42,21 @@ async def test_small_commands_do_not_fill_the_disk(tmp_path, monkeypatch, is_dis
 
     assert size_bytes <= 2 * LIMIT_BYTES
     assert len(log.entries) < 50
+
+
+def test_the_compaction_index_is_found_without_reading_the_entries():
+    """Every step looks for the index while a log is too large but cannot be compacted yet."""
+
+    class Unreadable(list):
+        __iter__ = __reversed__ = None
+
+    log = raft_log.RaftLog()
+    log.reset_to(SnapshotMetadata(1, 1, 0, ("a/1",)))
+    for size_bytes in (10, 10, 20 * KIB, 10, 10, 10):
+        log.append(encode_batch(1, [b"x" * size_bytes]), log.last_index + 1, 1)
+    log.truncate(log.last_index)
+    log.entries = Unreadable(log.entries)
+
+    found = [log.compaction_index(kib * KIB) for kib in (3, 4, 8, 28, 29, 35, 99)]
+
+    assert found == [6, 5, 4, 4, 3, 2, 1]

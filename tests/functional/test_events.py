@@ -219,3 +219,31 @@ def test_a_cluster_tells_each_event_whoever_leads(receiver: _Receiver, tmp_path:
         cluster.servers[leader].kill()
         write(cluster.client(next(name for name in NAMES if name != leader)), 10)
         wait_until(lambda: _tells_in_order(receiver, written))
+
+
+@pytest.mark.slow
+def test_undelivered_events_outlive_the_server_that_founded_the_cluster(receiver, tmp_path):
+    """The new nodes need the log of those events, although a checkpoint would be faster."""
+    receiver.is_unreachable = True
+    alone = RucketProcess(tmp_path / "alone", _config(receiver))
+    alone.timers = QUICK_CHECKPOINTS
+    with alone:
+        wait_until(lambda: _has_started(alone))
+        client = connect(alone.endpoint, ROOT)
+        client.create_bucket(Bucket="bucket")
+        client.put_object(Bucket="bucket", Key="first", Body=b"x")
+
+        def has_checkpoint():
+            client.put_object(Bucket="bucket", Key="filler", Body=bytes(8000))
+            return any(alone.data_dir.glob("checkpoints/*.ckpt"))
+
+        wait_until(has_checkpoint)
+    timers = {"rucket.cluster.log.catch_up.REPLAYED_COMMANDS_MAX": 10}
+    cluster = Cluster(tmp_path, alone, timers=timers)
+    for server in cluster.servers.values():
+        server.config["events"] = _config(receiver)["events"]
+    with ExitStack() as stack:
+        cluster.start(stack)
+        cluster.servers[NAMES[1]].kill()
+        receiver.is_unreachable = False
+        wait_until(lambda: receiver.of("first"), "the first event is delivered")

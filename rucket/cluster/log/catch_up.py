@@ -3,7 +3,8 @@
 Raft log entries are retained only for a limited time. A node that needs older entries fetches the
 commands from a peer's WAL instead, in chunks, until it reaches a position from which the Raft log
 continues. If the peer's WAL does not reach back far enough, the node fetches the peer's checkpoint
-and restarts from that checkpoint. An empty node also takes the checkpoint if the WAL is long.
+and restarts from that checkpoint. An empty node also takes the checkpoint if the WAL is long,
+unless a stream has yet to deliver records from before that checkpoint.
 
 Each request carries the requester's position, so peers keep no state and a late response is
 harmless.
@@ -39,6 +40,8 @@ from rucket.store.wal.reader import log_start
 from rucket.store.wal.tail import LogTail
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.ports.clock import Clock
@@ -100,6 +103,7 @@ class CatchUp:
 
     Args:
         disk, paths: The location of the WAL and the checkpoints.
+        first_undelivered: Returns the first record that a stream needs, if any. This call blocks.
 
     Attributes:
         problem: The reason why peers cannot supply commands, or an empty string.
@@ -113,10 +117,12 @@ class CatchUp:
         paths: SnapshotPaths,
         tasks: Tasks,
         clock: Clock,
+        first_undelivered: Callable[[], int | None],
     ) -> None:
         self._host, self._commands = host, commands
         self._disk, self._paths = disk, paths
         self._tasks, self._clock = tasks, clock
+        self._first_undelivered = first_undelivered
         self._requested_s = 0.0  # The send time of the unanswered request, or 0.
         self._chunk_size_bytes = CHUNK_SIZE_BYTES
         self._fetched: tuple[str, Fetched] | None = None
@@ -280,7 +286,7 @@ class CatchUp:
         """Sends commands to another node, or refers the node to a checkpoint."""
         if request.after == 0 and self._commands.last > REPLAYED_COMMANDS_MAX:
             offer = await self._tasks.run_blocking(self._offer_checkpoint, request)
-            if offer.checkpoint > REPLAYED_COMMANDS_MAX:
+            if await self._tasks.run_blocking(self._may_replace_replay, offer.checkpoint):
                 self._host.send(name, offer)
                 return
         last = self._commands.last
@@ -297,6 +303,19 @@ class CatchUp:
             self._host.send(name, _fetched(request, entries, *self._host.applied_state()))
         finally:
             await self._tasks.run_blocking(tail.close)
+
+    def _may_replace_replay(self, checkpoint: int) -> bool:
+        """Returns whether an empty node may skip the log up to a checkpoint. This call blocks.
+
+        The node may become the leader, or outlive every node that has the undelivered records.
+        """
+        if checkpoint <= REPLAYED_COMMANDS_MAX:
+            return False
+        try:
+            first = self._first_undelivered()
+        except OperatingError:
+            return False
+        return first is None or first > checkpoint
 
     def _offer_checkpoint(self, request: Fetch) -> Fetched:
         """Offers the newest checkpoint, if the WAL continues from it. This call blocks."""

@@ -142,6 +142,7 @@ class ReplicatedLogPorts:
     Attributes:
         commands: The WAL, which syncs only on request.
         create_raft_log_storage: Creates the Raft log's storage, which syncs every write.
+        first_undelivered: See `CatchUp`.
     """
 
     disk: Disk
@@ -153,6 +154,7 @@ class ReplicatedLogPorts:
     tasks: Tasks
     clock: Clock
     random: Random
+    first_undelivered: Callable[[], int | None] = lambda: None
 
 
 class ReplicatedLog(Log, LinkHandler, CatchUpHost):
@@ -211,7 +213,13 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._leader_contact_s = ports.clock.monotonic_s()
         self._has_seen_leader = False
         self._catch_up = CatchUp(
-            self, self._commands, ports.disk, ports.paths, ports.tasks, ports.clock
+            self,
+            self._commands,
+            ports.disk,
+            ports.paths,
+            ports.tasks,
+            ports.clock,
+            ports.first_undelivered,
         )
         self._problem = ""
         self._learner = Learner()

@@ -270,9 +270,17 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         sync=SYNC_ON_REQUEST if cluster.is_enabled else sync,
         observer=WalMetrics(),
     )
+    streams = StreamLogRetention(
+        partial(SqliteIndexReader, directory.index),
+        log,
+        settings.storage.wal.stream_backlog_bytes_max,
+        backlog_overrides(settings),
+    )
     member, lease = None, ReadLease(row_versions.lease)
     if cluster.is_enabled:
-        member = build_member_log(cluster, directory, log, disk, tasks, clock, random, lease)
+        member = build_member_log(
+            cluster, directory, log, disk, tasks, clock, random, lease, streams.first_needed
+        )
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):
         sqlite_index = SqliteIndex(directory.index, disk)
@@ -287,12 +295,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         [
             CheckpointLogRetention(disk, directory.checkpoints),
             CursorLogRetention(cursors, log, settings.events.backlog_bytes_max),
-            StreamLogRetention(
-                partial(SqliteIndexReader, directory.index),
-                log,
-                settings.storage.wal.stream_backlog_bytes_max,
-                backlog_overrides(settings),
-            ),
+            streams,
         ],
         CheckpointSource(disk, directory.checkpoints) if has_deferred_sync else None,
         reserve,

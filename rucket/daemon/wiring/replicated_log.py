@@ -20,7 +20,7 @@ from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from rucket.config.cluster import ClusterSettings
     from rucket.daemon.membership.cluster_nodes import KnownCluster
@@ -127,6 +127,7 @@ def build_member_log(
     clock: Clock,
     random: Random,
     lease: ReadLease,
+    first_undelivered: Callable[[], int | None],
 ) -> ReplicatedLogParts:
     """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
@@ -140,7 +141,16 @@ def build_member_log(
         return Wal(disk, directory.raft_log, tasks, clock, random)
 
     ports = ReplicatedLogPorts(
-        disk, paths, commands, directory.raft_log, create_raft_log, sockets, tasks, clock, random
+        disk,
+        paths,
+        commands,
+        directory.raft_log,
+        create_raft_log,
+        sockets,
+        tasks,
+        clock,
+        random,
+        first_undelivered,
     )
     log = ReplicatedLog(cluster.node_id, cluster.members, ports, lease=lease)
     levels, newest = sockets.feature_levels, sockets.newest_versions

@@ -36,7 +36,10 @@ class Node:
         self.paths = SnapshotPaths(*(str(root / name) for name in ("seed", "checkpoints", "wal")))
         self.index, self.sent, clock = index, [], FakeClock()
         self.clock = clock
-        self.catch_up = CatchUp(self, self, DISK, self.paths, tasks, clock)
+        self.undelivered = None
+        self.catch_up = CatchUp(
+            self, self, DISK, self.paths, tasks, clock, lambda: self.undelivered
+        )
         self.checkpoints = CheckpointManager(DISK, self.paths.checkpoints, index)
         self.job = CheckpointJob(
             log_bytes_min=1 << 30,
@@ -109,9 +112,13 @@ async def test_a_node_passes_on_the_checkpoint_that_it_installed(nodes):
     assert await third.job.step() == 0
 
 
+@pytest.mark.parametrize("backlog", [None, 0, 1])
 @pytest.mark.parametrize("is_long", [True, False])
-async def test_an_empty_node_replays_only_a_short_log(nodes, monkeypatch, is_long):
+async def test_an_empty_node_replays_only_a_short_or_undelivered_log(
+    nodes, monkeypatch, is_long, backlog
+):
     source, *_ = nodes
+    source.undelivered = None if backlog is None else source.last + 1 - backlog
     source.checkpoints.take()
     entries = [LogEntry(1, 1, b"the first command")]
     monkeypatch.setattr(catch_up, "_read_chunk", lambda *_: entries)
@@ -121,7 +128,7 @@ async def test_an_empty_node_replays_only_a_short_log(nodes, monkeypatch, is_lon
 
     response = source.sent.pop()
     assert (response.checkpoint, len(response.commands)) == (
-        (source.last, 0) if is_long else (0, 1)
+        (source.last, 0) if is_long and not backlog else (0, 1)
     )
 
 

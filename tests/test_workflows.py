@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
+import shutil
 import subprocess
+import tomllib
 from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
 import yaml
 
+from rucket_platform.tools.helm import HELM_VERSION
 from tests.support.makefile import make_targets, makefile_text
 
 _ROOT: Final = Path(__file__).parent.parent
 _WORKFLOWS: Final = _ROOT / ".github" / "workflows"
+_PREPARE: Final = "./.github/actions/prepare"
 
 
 def _commands(node: Any) -> list[str]:
@@ -119,17 +124,77 @@ def _go_version(file: str) -> tuple[int, ...]:
 
 def test_both_tiers_gate_a_release() -> None:
     assert {"test", "test-all"} <= _targets(_steps("run"))
-    jobs, job, called = _jobs("release.yml"), "publish", set()
-    while job := jobs[job].get("needs"):
-        called.add(jobs[job].get("uses"))
+    jobs = _jobs("release.yml")
+    called = {jobs[job].get("uses") for job in jobs["publish"]["needs"]}
 
     assert {"./.github/workflows/tests.yml", "./.github/workflows/full.yml"} <= called
 
 
+def _steps_using(action: str, steps: list[Any]) -> list[Any]:
+    return [step for step in steps if step.get("uses", "").partition("@")[0] == action]
+
+
+def _preparation() -> list[Any]:
+    return yaml.safe_load((_ROOT / _PREPARE / "action.yml").read_text())["runs"]["steps"]
+
+
+def test_a_release_publishes_only_what_the_rehearsal_has_tested() -> None:
+    jobs = _jobs("release.yml")
+    (download,) = _steps_using("actions/download-artifact", jobs["publish"]["steps"])
+    producers = [
+        name
+        for name, job in jobs.items()
+        for step in _steps_using("actions/upload-artifact", job.get("steps", []))
+        if step["with"]["name"] == download["with"]["name"]
+    ]
+
+    assert producers == ["rehearsal"]
+    assert "rehearsal" in jobs["publish"]["needs"]
+    assert _targets(_commands(jobs["rehearsal"])) == {"release-rehearsal"}
+    assert "release-rehearsal" in _targets(_steps("full"))
+
+
+def test_a_manual_release_run_publishes_nothing() -> None:
+    workflow = yaml.safe_load((_WORKFLOWS / "release.yml").read_text())
+
+    assert workflow[True] == {"push": {"tags": ["v*"]}, "workflow_dispatch": None}  # YAML's `on`
+    assert workflow["jobs"]["publish"]["if"] == "github.event_name == 'push'"
+
+
+def test_hosted_jobs_use_the_pinned_helm_and_pulumi(tmp_path) -> None:
+    """The runner has its own versions, which Rucket would find on PATH."""
+    for program in ("helm", "pulumi"):
+        (tmp_path / program).touch(0o755)
+    (tmp_path / "rm").symlink_to(shutil.which("rm"))
+    (removal,) = _commands(_preparation())
+    environment = {"PATH": str(tmp_path), "GITHUB_ENV": os.devnull}
+    script = f'sudo() {{ "$@"; }}\n{removal}'
+    subprocess.run([shutil.which("bash"), "-ec", script], env=environment, check=True)
+    jobs = _jobs("release.yml")
+    (helm,) = _steps_using("azure/setup-helm", jobs["publish"]["steps"])
+
+    assert [path.name for path in tmp_path.iterdir()] == ["rm"]
+    assert _steps_using(_PREPARE, _jobs("make.yml")["make"]["steps"])
+    assert _steps_using(_PREPARE, jobs["rehearsal"]["steps"])
+    assert helm["with"]["version"] == f"v{HELM_VERSION}"
+
+
+def test_every_change_is_tested_on_the_oldest_and_the_newest_python() -> None:
+    """`.ci/versions python` installs the version of the last classifier."""
+    project = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
+    oldest, *_, newest = re.findall(r"Python :: (3\.\d+)", "\n".join(project["classifiers"]))
+    (setup,) = _steps_using("actions/setup-python", _preparation())
+
+    assert project["requires-python"] == f">={oldest}"
+    assert setup["with"]["python-version"] == oldest
+    assert ".ci/versions python" in _commands(_jobs("tests.yml"))
+    for page in ("README.md", "docs/getting-started/install.md"):
+        assert f"Python {oldest} to {newest}" in (_ROOT / page).read_text()
+
+
 def test_the_installed_go_builds_every_module() -> None:
     """setup-go exports GOTOOLCHAIN=local, so Go cannot download a newer toolchain."""
-    steps = _jobs("make.yml")["make"]["steps"]
-    (setup,) = (step for step in steps if step.get("uses", "").startswith("actions/setup-go@"))
+    (setup,) = _steps_using("actions/setup-go", _preparation())
     modules = subprocess.check_output(["git", "ls-files", "*go.mod"], cwd=_ROOT, text=True).split()
 
     assert _go_version(setup["with"]["go-version-file"]) == max(map(_go_version, modules))
@@ -164,12 +229,11 @@ def test_nothing_is_pushed_before_everything_is_signed_and_uploaded() -> None:
 
 def test_a_release_has_an_image_and_an_attested_sbom_for_both_architectures() -> None:
     jobs = _jobs("release.yml")
-    built = {entry["arch"] for entry in jobs["image"]["strategy"]["matrix"]["include"]}
     attested = {step.get("with", {}).get("sbom-path") for step in jobs["publish"]["steps"]}
 
-    assert built == {"amd64", "arm64"}
-    assert {f"release/rucket-image-{arch}.cdx.json" for arch in built} <= attested
-    assert {"release", "image", "release-bundle"} == _targets_of_workflow("release.yml")
+    assert jobs[jobs["rehearsal"]["needs"]]["runs-on"].endswith("-arm")
+    assert {f"release/rucket-image-{arch}.cdx.json" for arch in ("amd64", "arm64")} <= attested
+    assert {"release-image", "release-rehearsal"} == _targets_of_workflow("release.yml")
 
 
 def test_the_help_is_short_and_the_full_help_lists_every_target():

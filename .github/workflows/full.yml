@@ -14,12 +14,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, simulators, slow, soak, versions]
+        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, release, simulators, slow, soak, versions]
         include:
           - part: chaos
             report: chaos
           - part: conformance
             report: conformance
+          - part: release
+            report: rehearsal
           - part: soak
             report: soak
     uses: ./.github/workflows/make.yml

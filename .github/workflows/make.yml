@@ -22,24 +22,13 @@ jobs:
   make:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.minutes }}
-    env:
-      PYTHON: python3.11
     steps:
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the performance gate compares with a released version
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/setup-go@v6
-        with:
-          # The newest version that any go.mod needs: this action forbids toolchain downloads.
-          go-version-file: tests/clients/tools/rclone/go.mod
-          cache: false
+      - uses: ./.github/actions/prepare
       - run: sudo --preserve-env env "PATH=$PATH" .ci/packages
-      - uses: mamba-org/setup-micromamba@v2
-        if: contains(inputs.command, 'ci-full')
       # As root, like .ci/run: some tests and faults mount file systems.
       - run: sudo --preserve-env env "PATH=$PATH" ${{ inputs.command }}
       - uses: actions/upload-artifact@v6

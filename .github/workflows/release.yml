@@ -1,9 +1,11 @@
-# A tag builds, signs and publishes a release: docs/guides/upgrades.md.
+# A tag builds, signs and publishes a release. A manual run does everything except signing and publishing.
+# See "Making a release" in CONTRIBUTING.md.
 name: Release
 
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -11,6 +13,9 @@ permissions:
 defaults:
   run:
     shell: bash # with pipefail
+
+env:
+  BASE: python:3.11-slim
 
 jobs:
   tests:
@@ -20,75 +25,45 @@ jobs:
     needs: tests
     uses: ./.github/workflows/full.yml
 
-  # Each image is built and started on a machine of its own architecture.
-  image:
-    needs: full
-    strategy:
-      matrix:
-        include:
-          - arch: amd64
-            runner: ubuntu-24.04
-          - arch: arm64
-            runner: ubuntu-24.04-arm
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 20
-    env:
-      ARCH: ${{ matrix.arch }}
-      PYTHON: python3.11 # the image's Python version, because the bytecode is compiled here
+  # Each image is built and verified on a machine of its own architecture.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
-      - run: make image TAG=rucket:release ARCH="$ARCH"
-      - name: Start the image
-        run: |
-          docker run --detach --name rucket --network none --env RUCKET__AUTH__ACCESS_KEY=release \
-            --env RUCKET__AUTH__SECRET_KEY="$(openssl rand -hex 16)" rucket:release
-          trap 'docker logs rucket; docker rm --force --volumes rucket' EXIT
-          timeout 120 sh -c 'until docker exec rucket python3 /opt/rucket/app/healthcheck.py; do sleep 1; done'
-      - name: Save the image
-        run: |
-          mkdir -p dist/images dist/release
-          docker save --output "dist/images/rucket-$ARCH.tar" rucket:release
-      - uses: anchore/sbom-action@v0
-        with:
-          image: rucket:release
-          format: cyclonedx-json
-          output-file: dist/release/rucket-image-${{ matrix.arch }}.cdx.json
-          upload-artifact: false
-          upload-release-assets: false
+          python-version: "3.11" # the image's Python version, because the bytecode is compiled here
+      - run: make release-image BASE="$BASE" PYTHON=python3.11
       - uses: actions/upload-artifact@v6
         with:
-          name: image-${{ matrix.arch }}
-          path: |
-            dist/images
-            dist/release
+          name: image-arm64
+          path: dist/images
           if-no-files-found: error
           retention-days: 7
 
-  bundle:
-    needs: image
-    runs-on: ubuntu-24.04 # has Helm and skopeo
-    timeout-minutes: 20
-    env:
-      PYTHON: python3.11
+  rehearsal:
+    needs: arm64
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - run: make release TAG="$GITHUB_REF_NAME"
+      - uses: ./.github/actions/prepare
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/packages release
       - uses: actions/download-artifact@v7
         with:
-          pattern: image-*
-          merge-multiple: true
-          path: dist
-      - run: make release-bundle REPOSITORY="ghcr.io/${GITHUB_REPOSITORY,,}"
+          name: image-arm64
+          path: ${{ runner.temp }}/images
+      - name: Build and verify the artifacts
+        env:
+          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
+        run: >-
+          sudo --preserve-env env "PATH=$PATH" make release-rehearsal
+          TAG="$TAG" BASE="$BASE" IMAGES="$RUNNER_TEMP/images" REPOSITORY="ghcr.io/${GITHUB_REPOSITORY,,}"
       - uses: actions/upload-artifact@v6
         with:
           name: release
@@ -97,11 +72,17 @@ jobs:
             dist/release
           if-no-files-found: error
           retention-days: 7
+      - uses: actions/upload-artifact@v6
+        if: ${{ !cancelled() }}
+        with:
+          name: release-reports
+          path: dist/rehearsal
 
   # Only this job may write, and it runs no code of the repository. Logins, uploads to a draft and
   # signatures come first, so that a failure in any of them leaves no artifact public.
   publish:
-    needs: bundle
+    if: github.event_name == 'push'
+    needs: [tests, full, rehearsal]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
@@ -116,6 +97,9 @@ jobs:
       - uses: actions/download-artifact@v7
         with:
           name: release
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
       - name: Read the image reference
         id: image
         run: |
@@ -140,6 +124,7 @@ jobs:
         with:
           subject-path: |
             release/*.whl
+            release/*.tar.gz
             release/*.tgz
       - uses: actions/attest@v4
         with:

@@ -17,9 +17,12 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - name: merge checks
+          - name: merge checks, on the oldest Python
             command: .ci/run
             minutes: 90
+          - name: the newest Python
+            command: .ci/versions python
+            minutes: 45
           - name: conformance
             command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--every 8 --expectations conformance/expectations/d1.toml --report dist/conformance-sample"
             minutes: 20

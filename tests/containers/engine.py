@@ -4,7 +4,7 @@ An engine that is there is used. Otherwise, as root on Debian or its like, Docke
 started for the length of the command, with everything of its own: data, socket and bridge. The
 base image is pulled, or, where no registry can be reached, made by debootstrap from the packages
 that apt knows, once (~/.cache/rucket). The command gets DOCKER_HOST and RUCKET_IMAGE, and its exit
-code is ours.
+code is ours. RUCKET_IMAGE_BASE selects the base, and `rucket-test-base:bookworm` needs no registry.
 """
 
 import contextlib
@@ -62,7 +62,9 @@ def main(command: list[str]) -> int:
             )
             if plugin.returncode != 0:
                 _install(progress, "docker-compose")
-            base = os.environ.get("RUCKET_IMAGE_BASE") or _base(progress)
+            base = os.environ.get("RUCKET_IMAGE_BASE")
+            if not base or base == _OWN_BASE:
+                base = _base(progress, may_pull=not base)
             if build_image(["--base", base, "--tag", _IMAGE]) != 0:
                 return 1
             try:
@@ -133,17 +135,18 @@ def _stop(daemon: "subprocess.Popen[bytes]") -> None:
         daemon.wait()
 
 
-def _base(progress: Progress) -> str:
+def _base(progress: Progress, *, may_pull: bool) -> str:
     """The name of a base image that the engine has."""
     client = connect_engine(timeout_s=_PULL_TIMEOUT_S)
     try:
-        for name in (_OFFICIAL_BASE, _OWN_BASE):
+        for name in (_OFFICIAL_BASE, _OWN_BASE) if may_pull else (_OWN_BASE,):
             with contextlib.suppress(ImageNotFound):
                 client.images.get(name)
                 return name
-        with progress.step(f"pulling {_OFFICIAL_BASE}", typical_duration="20 seconds"):
-            if _pulled(client):
-                return _OFFICIAL_BASE
+        if may_pull:
+            with progress.step(f"pulling {_OFFICIAL_BASE}", typical_duration="20 seconds"):
+                if _pulled(client):
+                    return _OFFICIAL_BASE
         archive = _CACHE / f"base-{_SUITE}-{client.version()['Arch']}.tar"
         if not archive.exists():
             _make_base(progress, archive)

@@ -20,6 +20,7 @@ import subprocess
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 
@@ -30,6 +31,9 @@ from rucket_platform.image.packages import remove
 from rucket_platform.resources import product_version, resource
 from rucket_platform.tools.helm import ensure_helm
 from rucket_platform.tools.progress import Progress
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
 
 _REPOSITORY = re.compile(r"[a-z0-9.-]+(:[0-9]+)?(/[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*)+")
 _SBOM_BYTES_MAX = 16 * 1024 * 1024
@@ -78,7 +82,9 @@ def package_chart(helm: Path | str, repository: str, tag: str, destination: Path
     return archive
 
 
-def assemble(directory: Path, repository: str) -> str:
+def assemble(
+    directory: Path, repository: str, architectures: Collection[str] = tuple(ARCHITECTURES)
+) -> str:
     """Assemble the release artifacts in `directory`, and return the image reference."""
     if not _REPOSITORY.fullmatch(repository):
         raise ImageError(
@@ -86,14 +92,14 @@ def assemble(directory: Path, repository: str) -> str:
             "ghcr.io/owner/rucket."
         )
     release, layout = directory / "release", directory / "oci"
-    for name in ("rucket", *(f"rucket-image-{architecture}" for architecture in ARCHITECTURES)):
+    for name in ("rucket", *(f"rucket-image-{architecture}" for architecture in architectures)):
         check_sbom(release / f"{name}.cdx.json")
     remove(layout)
-    for architecture in ARCHITECTURES:
+    for architecture in architectures:
         archive = directory / "images" / f"rucket-{architecture}.tar"
         _run("skopeo", "copy", f"docker-archive:{archive}", f"oci:{layout}:{architecture}")
     # The digest is part of the tag because the chart's `image.digest` would override a user's tag.
-    tag = f"{product_version()}@{add_index(layout, ARCHITECTURES, 'release')}"
+    tag = f"{product_version()}@{add_index(layout, architectures, 'release')}"
     package_chart(ensure_helm(Progress(Console(stderr=True))), repository, tag, release)
     (release / "image.txt").write_text(f"{repository}:{tag}\n", encoding="utf-8")
     return f"{repository}:{tag}"
@@ -113,9 +119,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="Assemble and check the files of a release.")
     parser.add_argument("repository", help="where the image will be published")
     parser.add_argument("--directory", type=Path, default=Path("dist"))
+    parser.add_argument("--arch", nargs="+", choices=ARCHITECTURES, default=list(ARCHITECTURES))
     options = parser.parse_args()
     try:
-        print(assemble(options.directory, options.repository))  # noqa: T201 -- a command's output
+        print(assemble(options.directory, options.repository, options.arch))  # noqa: T201
     except (PlatformError, OSError, subprocess.TimeoutExpired) as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 1

@@ -32,8 +32,11 @@ def ensure_helm(progress: Progress) -> Path | str:
     Raises:
         ToolError: Helm is missing and could not be installed.
     """
-    if found := shutil.which("helm"):
-        return found
+    return shutil.which("helm") or ensure_pinned_helm(progress)
+
+
+def ensure_pinned_helm(progress: Progress) -> Path:
+    """Like `ensure_helm`, but ignores a Helm on PATH."""
     cached = cache_directory() / f"helm-{HELM_VERSION}-{release_platform()}"
     helm = cached / "bin" / "helm"
     if os.access(helm, os.X_OK):

@@ -43,8 +43,11 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
     Raises:
         ToolError: The tools are unavailable. The message explains what to install.
     """
-    if (tools := installed_tools(progress)) is not None:
-        return tools
+    return installed_tools(progress) or ensure_pinned_tools(progress, releases_url=releases_url)
+
+
+def ensure_pinned_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> ToolSet:
+    """Like `ensure_tools`, but ignores a Pulumi on PATH."""
     cache, cached = cache_directory(), _cached_directory()
     cache.mkdir(parents=True, exist_ok=True)
     with _exclusive(cache / "install.lock", progress):

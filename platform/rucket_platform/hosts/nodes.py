@@ -324,4 +324,7 @@ def _config(plan: HostPlan, found: messages.NodeState) -> ConfigStatus:
         digest(certificate.key),
     ]:
         return ConfigStatus.CHANGED_BY_HAND
-    return ConfigStatus.AS_DECLARED if found["applied"] == plan.digest else ConfigStatus.NOT_LOADED
+    if found["applied"] != plan.digest:
+        return ConfigStatus.NOT_LOADED
+    is_complete = found["release"] == plan.release and found["has_scripts"]
+    return ConfigStatus.AS_DECLARED if is_complete else ConfigStatus.CHANGED_BY_HAND

@@ -120,12 +120,17 @@ class ObserveRequest(TypedDict):
 
 
 class NodeState(TypedDict):
-    """The state of a node. A digest is None if its file is missing."""
+    """The state of a node. A digest is None if its file is missing.
+
+    Attributes:
+        has_scripts: Whether the mount check and the `rucket` command exist.
+    """
 
     engine: str | None
     pid: int | None
     is_ready: bool
     is_enabled: bool
+    has_scripts: bool
     config_digest: str | None
     unit_digest: str | None
     tls_digests: list[str | None]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import shutil
 import time
 from pathlib import Path
@@ -92,6 +93,8 @@ def observe(request: ObserveRequest) -> NodeState:
         "pid": pid,
         "is_ready": is_ready,
         "is_enabled": service["UnitFileState"] == "enabled",
+        "has_scripts": (layout.SETTINGS / layout.MOUNT_CHECK_NAME).exists()
+        and os.path.lexists(layout.COMMAND),
         "config_digest": system.digest(layout.SETTINGS / "rucket.toml"),
         "unit_digest": system.digest(layout.UNIT),
         "tls_digests": [
@@ -135,7 +138,9 @@ def hide(request: HideRequest) -> Empty:
 
 def remove(request: RemoveRequest) -> Empty:
     """Stop the node. Its data, settings and releases stay unless `delete_data` is set."""
-    if current_owner() is None:
+    # The service may have outlived its settings. Only a deployment's unit runs the mount check.
+    is_deployed = layout.MOUNT_CHECK_NAME in (system.read(layout.UNIT) or "")
+    if current_owner() is None and not is_deployed:
         return {}
     require_owner(request["owner"])
     system.run("systemctl", "disable", "--quiet", "--now", layout.SERVICE, may_fail=True)
@@ -150,7 +155,8 @@ def remove(request: RemoveRequest) -> Empty:
     shutil.rmtree(layout.SETTINGS / "tls", ignore_errors=True)
     # node.json is deleted last, so that an interrupted removal can be repeated.
     written = ("rucket.toml", "volumes", "data_dir", mounts.RECORD_NAME, layout.MOUNT_CHECK_NAME)
-    for name in (*written, "node.json"):
+    staged = ("next.toml", "next-volumes")  # An interrupted `apply` leaves these behind.
+    for name in (*written, *staged, "node.json"):
         (layout.SETTINGS / name).unlink(missing_ok=True)
     with contextlib.suppress(OSError):
         layout.SETTINGS.rmdir()

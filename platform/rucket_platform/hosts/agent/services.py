@@ -84,7 +84,7 @@ def observe(request: ObserveServicesRequest) -> ServiceStates:
 def remove(request: RemoveServicesRequest) -> Empty:
     """Stop and remove the services of a stack."""
     config_root = Path(request.get("place", layout.MONITORING))
-    if system.read(config_root / "stack") != request["stack"]:
+    if not _is_owner(request["stack"], config_root, request["names"]):
         return {}
     if config_root == layout.LOAD_BALANCER:
         standby.stop()
@@ -96,8 +96,18 @@ def remove(request: RemoveServicesRequest) -> Empty:
             shutil.rmtree(layout.STATES / "private" / f"rucket-{name}", ignore_errors=True)
             (layout.STATES / f"rucket-{name}").unlink(missing_ok=True)
     system.run("systemctl", "daemon-reload")
-    shutil.rmtree(config_root)
+    if config_root.exists():
+        shutil.rmtree(config_root)
     return {}
+
+
+def _is_owner(stack: str, config_root: Path, names: list[str]) -> bool:
+    owner = system.read(config_root / "stack")
+    if owner is not None:
+        return owner == stack
+    # The services may have outlived their settings. Their units also name the stack.
+    units = (system.read(layout.UNITS / f"rucket-{name}.service") or "" for name in names)
+    return any(f" of the Rucket stack {stack}\n" in unit for unit in units)
 
 
 def _restart(
@@ -181,8 +191,10 @@ def _find_program(service: Service) -> list[str] | None:
 
 
 def _state(config_root: Path, service: Service) -> str:
-    if system.read(config_root / service["name"] / "applied") != service["digest"]:
+    directory, unit = config_root / service["name"], f"rucket-{service['name']}"
+    files = {**service["texts"], "applied": service["digest"]}
+    if any(system.read(directory / path) != text for path, text in files.items()):
         return "dead"
-    if not system.is_unit_active(f"rucket-{service['name']}"):
+    if not (layout.UNITS / f"{unit}.service").exists() or not system.is_unit_active(unit):
         return "dead"
     return "running" if server.is_ready(service["health"]) else "not ready"

@@ -18,7 +18,7 @@ import logging
 import os
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
@@ -30,7 +30,7 @@ from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Obser
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from rucket_platform.substrates.peers import Peers
     from rucket_platform.substrates.substrate import NodePlan
@@ -91,6 +91,10 @@ def wait_to_restart(plan: NodePlan, peers: Peers) -> Iterator[bool]:
     if _is_replicating_single_server(plan):
         with peers.deployment_lock():
             yield False
+    elif _have_several_nodes_lost_their_settings(plan, peers):
+        # Such nodes cannot be probed, so the check would fail although they still serve clients.
+        with peers.region_lock():
+            yield False
     elif _must_wait_to_stop(plan, peers):
         title = f"node {plan.region}/{plan.name} was left unchanged: it cannot be restarted safely"
         with wait_to_stop(plan, peers, title):
@@ -112,7 +116,7 @@ def wait_to_stop(plan: NodePlan, peers: Peers, refusal: str) -> Iterator[None]:
     """
     # Nodes that are being added become ready only after the current members have restarted.
     is_member = bool(member_addresses(plan.settings.sections))
-    members = list(member_addresses(peers.settings(plan.name))) if is_member else []
+    members = list(member_addresses(_current_settings(plan, peers))) if is_member else []
     with wait_to_stop_member(
         plan.region, plan.name, members, peers, refusal=refusal, timeout_s=plan.start_timeout_s
     ):
@@ -168,6 +172,20 @@ def _is_replicating_single_server(plan: NodePlan) -> bool:
     return bool(planned.get(GEO)) and not planned.get(CLUSTER)
 
 
+def _current_settings(plan: NodePlan, peers: Peers) -> Mapping[str, Any]:
+    """Return a running node's settings. If its file is gone, assume the planned settings."""
+    return peers.settings(plan.name) or plan.settings.sections
+
+
+def _have_several_nodes_lost_their_settings(plan: NodePlan, peers: Peers) -> bool:
+    other_nodes = member_addresses(plan.settings.sections).keys() - {plan.name}
+    return (
+        bool(other_nodes)
+        and not peers.settings(plan.name)
+        and any(not peers.settings(name) and not peers.host_problem(name) for name in other_nodes)
+    )
+
+
 def _must_wait_to_stop(plan: NodePlan, peers: Peers) -> bool:
     """Return whether the change can be applied by a rolling restart.
 
@@ -176,7 +194,7 @@ def _must_wait_to_stop(plan: NodePlan, peers: Peers) -> bool:
     does not prevent a rolling restart.
     """
     planned = plan.settings.sections
-    current = peers.settings(plan.name)
+    current = _current_settings(plan, peers)
     if (
         not planned.get(CLUSTER)
         or current.get(CLUSTER, {}).get("secret") != planned[CLUSTER]["secret"]

@@ -192,3 +192,26 @@ def _outcome(plan: NodePlan) -> Observation | PlatformError:
         return LocalProcesses().ensure(plan)
     except PlatformError as error:
         return error
+
+
+@pytest.mark.parametrize("lost_count", [2, 3])
+def test_nodes_that_lost_their_settings_restart_one_at_a_time(members, lost_count):
+    members.ensure()
+    members.journal.unlink()
+    for name in NAMES[:lost_count]:
+        (members.plan(name, "s").directory / "rucket.toml").unlink()
+
+    members.ensure()
+
+    events = members.journal.read_text().split()[1::2]
+    assert events == ["stopped", "started", "ready"] * lost_count
+
+
+def test_a_node_that_lost_its_settings_is_not_stopped_while_another_node_is_down(members):
+    first, second, _ = members.ensure()
+    members.kill(second)
+    plan = replace(members.plan(NAMES[0], "s"), start_timeout_s=0.1)
+    (plan.directory / "rucket.toml").unlink()
+
+    assert "cannot be restarted safely" in str(_outcome(plan))
+    assert psutil.pid_exists(first.pid)

@@ -5,6 +5,7 @@
 import gc
 import json
 import os
+import shutil
 import socket
 import stat
 import sys
@@ -268,3 +269,34 @@ def test_processes_need_no_engine(
 
 def _server_command() -> tuple[str, ...]:
     return (sys.executable, "-m", "rucket")
+
+
+@pytest.mark.parametrize("lost", ["record", "directory"])
+def test_a_container_that_outlived_its_files_is_found_and_removed(plan, engine, lost):
+    substrate, node = LocalSubstrate(), plan()
+    running = substrate.ensure(node)
+    files = ContainerFiles(node.directory)
+    if lost == "record":
+        files.record.unlink()
+    else:
+        shutil.rmtree(node.directory)
+
+    assert substrate.observe(node).pid == running.pid
+    substrate.remove(
+        node.directory, Path(node.settings.data_dir), delete_data=False, in_container=True
+    )
+
+    assert engine.containers.list(all=True, filters={"name": files.container_name}) == []
+
+
+def test_the_container_of_an_interrupted_check_is_removed(plan, engine, monkeypatch):
+    Containers().ensure(plan())
+    on_its_data = {"volume": plan().settings.data_dir}
+    with monkeypatch.context() as interrupted:
+        interrupted.setattr(Container, "remove", lambda *_, **__: None)
+        Containers().check(plan())
+    assert len(engine.containers.list(all=True, filters=on_its_data)) == 2
+
+    Containers().ensure(plan(max_connections=64))
+
+    assert len(engine.containers.list(all=True, filters=on_its_data)) == 1

@@ -141,6 +141,7 @@ class NodeKind:
             Path(resource_id),
             Path(state["data_dir"]),
             delete_data=state["data"] == DataRemoval.DELETE,
+            in_container=state.get("image") is not None,
         )
 
     def _is_dead(self, directory: Path, state: Properties) -> bool:

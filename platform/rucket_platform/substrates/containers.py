@@ -14,7 +14,7 @@ come from the engine's address.
 from __future__ import annotations
 
 import os
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -104,7 +104,9 @@ class Containers:
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
         """Stop and remove the node. See `Substrate`."""
         files = NodeFiles(directory)
-        if not directory.exists():
+        if not directory.exists():  # The container may have outlived its directory.
+            with _engine() as engine:
+                _remove_container(engine, directory)
             return
         with files.locked(), _engine() as engine:
             _remove_container(engine, directory)
@@ -122,6 +124,7 @@ class Containers:
         with NodeFiles(plan.directory).staged_config(text) as staged, _engine() as engine:
             if os.getuid() == 0:
                 chown_recursive(staged, _user())
+            _remove_check_container(engine, plan.directory)
             container = _create(engine, plan, _user(), checked_config=staged)
             try:
                 container.start()
@@ -268,7 +271,8 @@ def _create(
         **_network(settings),
     }
     if checked_config is not None:
-        options |= {"name": None, "ports": None, "command": [*options["command"], "--check"]}
+        name = _check_container_name(plan.directory)
+        options |= {"name": name, "ports": None, "command": [*options["command"], "--check"]}
         if not Path(data_dir).is_dir():
             options["mounts"].pop()
     try:
@@ -304,7 +308,18 @@ def _wait_ready(plan: NodePlan, container: Container) -> None:
     raise NodeStartFailed(_name(plan), reason, exit_code=exit_code, log_tail=tuple(tail))
 
 
+def _check_container_name(directory: Path) -> str:
+    return f"{ContainerFiles(directory).container_name}-check"
+
+
+def _remove_check_container(engine: DockerClient, directory: Path) -> None:
+    """Remove the container that an interrupted `check` has left behind, if there is one."""
+    with suppress(NotFound):
+        engine.containers.get(_check_container_name(directory)).remove(force=True, v=True)
+
+
 def _remove_container(engine: DockerClient, directory: Path) -> None:
+    _remove_check_container(engine, directory)
     container = _find(engine, directory)
     if container is None:
         return

@@ -40,7 +40,7 @@ class DetachedProcess:
     Attributes:
         title: The name of the process in error messages.
         files: The location of the log and the process record.
-        arguments: The end of the command line, which must be unique on this machine.
+        arguments: The end of the command line, by which an unrecorded process is found.
     """
 
     title: str
@@ -53,7 +53,10 @@ class DetachedProcess:
         process = None if record is None else live_process(record.process)
         if process is not None:
             return process
-        unrecorded = find_by_arguments(self.arguments)
+        # Another stack's process can have the same arguments, unless they contain the directory.
+        directory = self.files.directory
+        is_unique = any(str(directory) in argument for argument in self.arguments)
+        unrecorded = find_by_arguments(self.arguments, None if is_unique else directory)
         return None if unrecorded is None else live_process(unrecorded)
 
     def start(

@@ -116,7 +116,8 @@ class LoadBalancerProcesses:
     def remove(self, plan: LoadBalancerPlan) -> None:
         """Stop the load balancer and delete its directory."""
         files = _files(plan.directory)
-        if not plan.directory.exists():
+        if not plan.directory.exists():  # The process may have outlived its directory.
+            _process(plan).stop(timeout_s=_STOP_TIMEOUT_S)
             return
         with files.locked():
             _process(plan).stop(timeout_s=_STOP_TIMEOUT_S)

@@ -100,7 +100,8 @@ class LocalProcesses:
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
         """Stop and remove the node. See `Substrate`."""
         files = NodeFiles(directory)
-        if not directory.exists():
+        if not directory.exists():  # The process may have outlived its directory.
+            _process(files).stop(timeout_s=_stop_timeout_s(files))
             return
         with files.locked():
             _process(files).stop(timeout_s=_stop_timeout_s(files))

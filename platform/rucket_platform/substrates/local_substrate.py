@@ -19,7 +19,7 @@ from rucket_platform.substrates.rolling_restarts import wait_to_restart
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket_platform.substrates.substrate import NodePlan, NodeStatus, Observation, Substrate
+    from rucket_platform.substrates.substrate import NodePlan, NodeStatus, Observation
 
 
 class LocalSubstrate:
@@ -48,7 +48,7 @@ class LocalSubstrate:
         return observation
 
     def _run(self, plan: NodePlan) -> Observation:
-        planned: Substrate = self._processes if plan.image is None else self._containers
+        planned = self._processes if plan.image is None else self._containers
         if _in_container(plan.directory) == (plan.image is not None):
             return planned.ensure(plan)
         # The process or container must release its ports and data before its successor starts.
@@ -59,17 +59,24 @@ class LocalSubstrate:
 
     def observe(self, plan: NodePlan) -> Observation:
         """Return the node's current state. See `Substrate`."""
-        return self._current_substrate(plan.directory).observe(plan)
+        observation = self._current_substrate(plan.directory).observe(plan)
+        if observation.pid is None and plan.image is not None and not _in_container(plan.directory):
+            return self._containers.observe(plan)  # The container may have outlived its record.
+        return observation
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
         """Return the node's status and process ID. See `Substrate`."""
         return self._current_substrate(directory).status(directory, endpoint)
 
-    def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
+    def remove(
+        self, directory: Path, data_dir: Path, *, delete_data: bool, in_container: bool = False
+    ) -> None:
         """Stop and remove the node. See `Substrate`."""
+        if in_container and not _in_container(directory):
+            self._containers.remove(directory, data_dir, delete_data=False)
         self._current_substrate(directory).remove(directory, data_dir, delete_data=delete_data)
 
-    def _current_substrate(self, directory: Path) -> Substrate:
+    def _current_substrate(self, directory: Path) -> Containers | LocalProcesses:
         return self._containers if _in_container(directory) else self._processes
 
 

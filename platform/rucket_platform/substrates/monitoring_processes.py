@@ -68,7 +68,18 @@ class _Process:
         record = self.files.read_record()
         if self.process.running() is None or record is None or record.config_digest != self.digest:
             return NodeStatus.DEAD
+        if not self._has_planned_files():
+            return NodeStatus.DEAD
         return NodeStatus.RUNNING if self.is_ready() else NodeStatus.NOT_READY
+
+    def _has_planned_files(self) -> bool:
+        try:
+            return all(
+                (self.files.directory / name).read_bytes() == text.encode()
+                for name, text in self.program.config_files.items()
+            )
+        except FileNotFoundError:
+            return False
 
     def is_ready(self) -> bool:
         try:
@@ -129,7 +140,8 @@ class MonitoringProcesses:
     def remove(self, plan: MonitoringPlan) -> None:
         """Stop Prometheus and Grafana. Metrics are kept unless `plan.deletes_data` is set."""
         for service in _processes(plan):
-            if not service.files.directory.exists():
+            if not service.files.directory.exists():  # The process may have outlived it.
+                service.process.stop(timeout_s=_STOP_TIMEOUT_S)
                 continue
             with service.files.locked():
                 service.process.stop(timeout_s=_STOP_TIMEOUT_S)

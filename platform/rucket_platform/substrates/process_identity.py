@@ -14,6 +14,7 @@ import psutil
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
 
 # psutil derives start times from clock ticks, so two readings may differ by a tick.
 _START_TIME_TOLERANCE_S = 0.05
@@ -47,8 +48,12 @@ def live_process(identity: ProcessIdentity) -> psutil.Process | None:
         return None
 
 
-def find_by_arguments(arguments: Sequence[str]) -> ProcessIdentity | None:
+def find_by_arguments(
+    arguments: Sequence[str], directory: Path | None = None
+) -> ProcessIdentity | None:
     """Find the oldest process whose command line ends with `arguments`.
+
+    If `directory` is given, it must be the process's working directory.
 
     This recovers a process whose start was interrupted before it was recorded. Child processes
     share their parent's command line and may briefly outlive it, but they are younger and have
@@ -62,6 +67,7 @@ def find_by_arguments(arguments: Sequence[str]) -> ProcessIdentity | None:
                 process.cmdline()[-len(expected) :] == expected
                 and process.status() != psutil.STATUS_ZOMBIE
                 and not process.name().startswith(_CHILD_NAME_PREFIX)
+                and (directory is None or process.cwd() == str(directory.resolve()))
             ):
                 found.append(ProcessIdentity(process.pid, process.create_time()))
         except (psutil.NoSuchProcess, psutil.AccessDenied):

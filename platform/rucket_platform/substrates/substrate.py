@@ -97,8 +97,11 @@ class Substrate(Protocol):
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
         """Return the node's status and process ID, without needing its plan."""
 
-    def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
+    def remove(
+        self, directory: Path, data_dir: Path, *, delete_data: bool, in_container: bool = False
+    ) -> None:
         """Stop and remove the node.
 
-        Its data and credentials are kept unless `delete_data` is set.
+        Its data and credentials are kept unless `delete_data` is set. `in_container` states that
+        the node was deployed in a container, in case its directory no longer records that.
         """

@@ -28,7 +28,7 @@ class FakeSubstrate:
         del directory, endpoint
         return self.seen.status, self.seen.pid
 
-    def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
+    def remove(self, directory: Path, data_dir: Path, *, delete_data: bool, **_: bool) -> None:
         del data_dir
         self.removed.append((directory, delete_data))
 

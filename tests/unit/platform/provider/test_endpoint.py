@@ -1,6 +1,7 @@
 """The endpoint of all regions, with its real process."""
 
 import os
+import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -84,3 +85,25 @@ def test_an_endpoint_that_cannot_be_says_why(inputs: dict[str, Any]) -> None:
         KIND.create(inputs)
     with pytest.raises(ResourceRefused, match="Declare it"):
         KIND.read(inputs["directory"], {}, {})
+
+
+def test_removal_stops_a_load_balancer_whose_directory_is_gone(inputs):
+    resource_id, state = KIND.create(inputs)
+    identity = identify(state["pid"])
+    shutil.rmtree(resource_id)
+
+    KIND.delete(resource_id, state)
+
+    assert live_process(identity) is None
+
+
+def test_another_stack_with_the_same_ports_leaves_the_load_balancer_alone(inputs, tmp_path):
+    _, state = KIND.create(inputs)
+    identity = identify(state["pid"])
+    other = {**inputs, "directory": str(tmp_path / "other")}
+
+    with pytest.raises(PortInUse):
+        KIND.create(other)
+    KIND.delete(other["directory"], other)
+
+    assert live_process(identity) is not None

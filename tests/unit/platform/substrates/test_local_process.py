@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import socket
 import stat
@@ -331,3 +332,13 @@ def test_new_code_restarts_the_node_once(plan: PlanMaker) -> None:
 
     assert new.pid != old.pid
     assert LocalProcesses().ensure(upgraded) == new
+
+
+def test_removal_stops_a_node_whose_directory_is_gone(plan):
+    identity = identify(LocalProcesses().ensure(plan()).pid)
+    shutil.rmtree(plan().directory)
+
+    LocalProcesses().remove(plan().directory, plan().directory / "data", delete_data=False)
+
+    assert live_process(identity) is None
+    assert not plan().directory.exists()

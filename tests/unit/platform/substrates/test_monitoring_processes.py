@@ -16,6 +16,7 @@ from rucket_platform.errors import SubstrateError, TopologyError
 from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.substrates.process_identity import identify, live_process
 from rucket_platform.wait import wait_until
 from tests.support.server import free_ports
 from tests.unit.platform.resource_inputs import given
@@ -207,3 +208,16 @@ def test_a_wrong_declaration_of_monitoring_is_told_by_its_place(
 
     assert caught.value.path == path
     assert reason in caught.value.reason
+
+
+@needs_prometheus
+def test_removed_files_are_noticed_and_do_not_keep_prometheus_running(inputs):
+    resource_id, state = KIND.create(inputs)
+    identity = identify(pid(inputs))
+
+    Path(resource_id, "prometheus", "alerts.yaml").unlink()
+    assert KIND.diff(KIND.read(resource_id, state, inputs).state, inputs)
+
+    shutil.rmtree(resource_id)
+    KIND.delete(resource_id, state)
+    assert live_process(identity) is None

@@ -39,6 +39,8 @@ class Substrate(ABC):
 
     is_local = False
     """Whether the nodes keep their files in the state directory, which checkouts must share."""
+    image: str | None = None
+    """The image of the nodes, if they run in containers on this machine."""
 
     @abstractmethod
     def topology(self) -> Topology:
@@ -63,7 +65,7 @@ class Substrate(ABC):
 
 
 class Sequence:
-    """Runs the steps in order. The caller removes whatever the deployment leaves behind.
+    """Runs the steps in order. The caller removes the nodes, unless they are local.
 
     Args:
         substrate: The adapter for the place where the nodes run.
@@ -78,7 +80,7 @@ class Sequence:
         self._topology = {**substrate.topology(), "data": "keep"}
         (self._region,) = self._topology["regions"]
         self._region |= {"buckets": [{"name": _BUCKET}], "users": [{"name": _USER}]}
-        self._project = Project(directory / "first")
+        self._project = Project(directory / "first", substrate.image)
         self._project.declare(self._topology)
         self._terminal = self._terminal_of(self._project)
         self._objects = {
@@ -89,7 +91,7 @@ class Sequence:
         self._retired_keys: list[dict[str, str]] = []
 
     def run(self) -> None:
-        for step in (
+        steps = (
             self.kill_the_first_up_and_repeat_it,
             self.write_objects,
             self.repair_what_was_removed,
@@ -98,9 +100,13 @@ class Sequence:
             self.run_down_and_up_with_kept_data,
             self.preview_from_a_second_checkout,
             self.verify_objects,
-        ):
-            print(f"Step: {step.__name__}", flush=True)
-            step()
+        )
+        try:
+            for step in steps:
+                print(f"Step: {step.__name__}", flush=True)
+                step()
+        finally:
+            self._project.clean_up()
 
     def kill_the_first_up_and_repeat_it(self) -> None:
         self._kill_up_when_a_node_starts()
@@ -142,7 +148,7 @@ class Sequence:
         assert self._outputs()["users"] == self._users
 
     def preview_from_a_second_checkout(self) -> None:
-        second = Project(self._directory / "second")
+        second = Project(self._directory / "second", self._substrate.image)
         second.declare(self._topology)
         terminal = self._terminal_of(second)
         instances = self._substrate.instances()

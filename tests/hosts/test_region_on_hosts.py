@@ -164,6 +164,9 @@ def test_clients_speak_tls_with_hosts_that_one_of_them_watches(deployment: Deplo
         deployment.host["eu-1"], "stat -c '%a %U' /etc/rucket/tls/key.pem"
     )
     assert told == "600 rucket\n"
+    colleague = deployment.colleague("third")
+    colleague.declare(deployment.topology(tls=tls, **services))
+    assert "is up to date" in deployment.terminal_of(colleague).type("make preview").out
 
 
 def test_admin_commands_need_no_options_on_a_host_with_tls(deployment: Deployment) -> None:

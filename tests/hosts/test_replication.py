@@ -21,7 +21,13 @@ def test_a_region_goes_once_the_other_has_all_that_it_had(tmp_path: Path) -> Non
         )
         deployment.project.declare({**whole, "regions": [eu, us]})
         deployment.terminal.type("make up")
+        # A new root key in one region applies to both.
+        eu["credentials"] = {"access_key_id": "rotated", "secret_access_key": "rotated-secret"}
+        deployment.project.declare({**whole, "regions": [eu, us]})
+        deployment.terminal.type("make up")
+        assert "is up to date" in deployment.terminal.type("make preview").out
         outputs = deployment.outputs()["regions"]
+        assert outputs["us"]["access_key_id"] == "rotated"
         leaving = s3_client(outputs["us"])
         create_bucket(leaving, "late")
         for number in range(20):

@@ -159,7 +159,7 @@ class Sequence:
 
         assert self._substrate.instances() == instances
         secrets = [key["secret_access_key"] for key in (*self._retired_keys, _THIRD_KEY)]
-        secrets += [key["secret_access_key"] for key in self._users[_USER]["access_keys"]]
+        secrets += [key["secret_access_key"] for key in self._users[_USER]]
         assert _files_containing(second.state, secrets) == []
         if not self._substrate.is_local:
             checkpoint = self._backend / ".pulumi" / "stacks" / "rucket" / f"{STACK}.json"
@@ -197,7 +197,7 @@ class Sequence:
             for endpoint in endpoints:
                 with closing(_client(region, endpoint)) as client:
                     client.head_bucket(Bucket=_BUCKET)
-                for key in region["users"][_USER]["access_keys"]:
+                for key in region["users"][_USER]:
                     with closing(_client(region, endpoint, key)) as client:
                         client.list_buckets()
                 for key in self._retired_keys:

@@ -57,6 +57,13 @@ _DATA_ENTRIES = (
     *(f"blobs/{name}" for name in _DEVICE_ENTRIES),
     *(CLAIM, _IDENTITY),
 )
+# A server whose data directory is removed writes these files again in its last seconds.
+_STATUS_FILES = (
+    *("run/jobs", "run/repair", "run/absent", "run/peers", "run/peer-space"),
+    *("run/devices/*.failed", "run/devices/*.lost", "run/devices/registry.lock"),
+    *("run/leases/gateway-*", "run/metrics/status.json", "run/metrics/monitor.json"),
+    *("state/clock.json", "state/deletions.json", "state/members.json", "state/scrub.json"),
+)
 
 
 def content_of(path: str) -> str:
@@ -95,7 +102,16 @@ def linked_entries(directory: Path) -> list[Path]:
     return [directory / name for name in names if (directory / name).is_symlink()]
 
 
-def files_outside_stores(directory: Path) -> Iterator[Path]:
+def unrelated_file(data_dir: Path) -> Path | None:
+    """Return a file below a new data directory that no Rucket server has written, if any."""
+    for file in _files_outside_stores(data_dir):
+        name = file.relative_to(data_dir).as_posix().removesuffix(".new")
+        if not any(fnmatchcase(name, pattern) for pattern in _STATUS_FILES):
+            return file
+    return None
+
+
+def _files_outside_stores(directory: Path) -> Iterator[Path]:
     """Yield the files below `directory`, except those in a node's data directory or device."""
     with contextlib.suppress(OSError):
         if any((directory / name).exists() for name in (_IDENTITY, _DEVICE_IDENTITY, _MARKER)):
@@ -104,7 +120,7 @@ def files_outside_stores(directory: Path) -> Iterator[Path]:
             if entry.name in ("lost+found", CLAIM):
                 continue
             if entry.is_dir() and not entry.is_symlink():
-                yield from files_outside_stores(entry)
+                yield from _files_outside_stores(entry)
             else:
                 yield entry
 

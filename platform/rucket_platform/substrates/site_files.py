@@ -14,7 +14,7 @@ import tomllib
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from rucket_platform.substrates.data_directories import CLAIM, files_outside_stores, holds_store
+from rucket_platform.substrates.data_directories import CLAIM, holds_store, unrelated_file
 
 KEYS = "access-keys.json"
 _INSTALLATION_FILES = ("rucket.toml", "stack")
@@ -83,7 +83,8 @@ def inspect(directory: str, data_dir: str | None) -> Finding:
         found["has_unclaimed_data"] = declared in stores and not (declared / CLAIM).exists()
         if configured is None or Path(configured).resolve() != declared.resolve():
             found["is_new_data_dir"] = True
-            found["unrelated_file"] = next(map(str, files_outside_stores(declared)), None)
+            file = unrelated_file(declared)
+            found["unrelated_file"] = None if file is None else str(file)
     return found
 
 

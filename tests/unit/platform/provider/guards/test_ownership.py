@@ -190,6 +190,21 @@ def test_a_failed_installation_leaves_no_claim(node):
 
 
 @with_directories
+def test_the_status_files_of_a_server_that_lost_its_data_are_not_unrelated(node):
+    (node.data / "run/devices").mkdir(parents=True)
+    for name in ("jobs", "repair.new", "devices/0.lost"):
+        (node.data / "run" / name).touch()
+    (node.data / "run/notes.txt").touch()
+    with pytest.raises(ResourceRefused, match=r"unrelated files.*notes\.txt"):
+        node.up(FIRST)
+
+    (node.data / "run/notes.txt").unlink()
+    node.up(FIRST)
+
+    assert (node.data / CLAIM).exists()
+
+
+@with_directories
 def test_a_directory_with_unrelated_files_is_refused(node):
     (node.data / "state").mkdir(parents=True)
     (node.data / "state/q1.txt").touch()

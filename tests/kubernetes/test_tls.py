@@ -48,6 +48,26 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
     assert [_shown(release, pod) for pod in PODS] == [right] * 3
 
 
+@pytest.mark.timeout(1500)
+def test_five_pods_enable_tls_and_change_their_ca(release: Release, tmp_path: Path) -> None:
+    """The last two pods restart first, and cannot use the admin API of the first three."""
+    values = ("persistence.size=5Gi", "replicaCount=5")
+    release.upgrade(*values)
+
+    for name in ("first", "second"):
+        certificate = _write_secret(release, name, tmp_path / name)
+        with pytest.raises(AssertionError, match="Upgrade with 5 replicas first"):
+            release.upgrade(*values, f"tls.existingSecret={name}", "replicaCount=6")
+        release.upgrade(*values, f"tls.existingSecret={name}")
+        assert [_shown(release, f"store-{number}") for number in range(5)] == [certificate] * 5
+
+    with pytest.raises(AssertionError, match="also changes the root key"):
+        release.upgrade(
+            *values, "tls.existingSecret=second", "auth.secretKey=a-new-secret", "replicaCount=6"
+        )
+    assert len(release.nodes()) == 5
+
+
 def _write_secret(release: Release, name: str, directory: Path, key: Path | None = None) -> str:
     """Make or replace a Secret with a new certificate that vouches for itself; return that."""
     directory.mkdir()

@@ -22,7 +22,7 @@ spec:
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- if gt (int .Values.replicaCount) 1 }}
-    - ports: [{port: metadata}, {port: objects}]
+    - ports: [{port: metadata}, {port: objects}, {port: metrics}] # a starting pod reads the membership from the metrics
       from:
         - podSelector:
             matchLabels: {{- include "rucket.selector" . | nindent 14 }}

@@ -110,7 +110,8 @@ def test_pods_obey_the_restricted_security_standard(values, render) -> None:
     """All of them, tests included: a namespace that enforces it takes the chart as it is."""
     pods = [_pod(each) for each in render(values).values() if _pod(each)]
 
-    assert len(pods) == (6 if values is SINGLE else 7)  # the servers, four hooks, test and guard
+    # Besides the servers, four hooks and the test, there can be a guard and a Secret job.
+    assert len(pods) == (8 if values is CLUSTER else 7)
     for pod in pods:
         context = pod["securityContext"]
         assert context["runAsNonRoot"]
@@ -262,6 +263,18 @@ def test_a_region_that_leaves_refuses_clients_and_goes_on_to_replicate(render) -
     assert reached == {"store-rucket-headless", "store-rucket-region"}
     templates = [one["StatefulSet", "store-rucket"]["spec"] for one in (documents, before)]
     assert templates[0]["template"] != templates[1]["template"]
+
+
+def test_the_load_balancer_of_a_region_can_be_restricted(render) -> None:
+    service = {
+        "type": "LoadBalancer",
+        "loadBalancerClass": "eks.amazonaws.com/nlb",
+        "loadBalancerSourceRanges": ["10.2.0.0/16"],
+    }
+
+    documents = render({**ALL, "geo": {**ALL["geo"], "service": service}})
+
+    assert service.items() <= documents["Service", "store-rucket-region"]["spec"].items()
 
 
 def test_values_of_a_release_before_a_section_still_serve(render) -> None:

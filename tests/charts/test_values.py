@@ -81,7 +81,7 @@ def test_services_select_neither_the_guard_nor_hooks(render) -> None:
 def test_rollbacks_and_argo_cd_run_every_step(render) -> None:
     steps = {"pre-upgrade": [], "pre-rollback": []}
 
-    for (kind, _), job in render({}).items():
+    for (kind, _), job in render({"auth": {"existingSecret": "mine"}}).items():
         if kind == "Job":
             (container,) = job["spec"]["template"]["spec"]["containers"]
             steps[job["metadata"]["annotations"]["helm.sh/hook"]] += container["command"][2:]

@@ -53,7 +53,7 @@ class Release:
         self._name, self._release = name, release
         repository, _, tag = image.rpartition(":")
         names = f"image.repository={repository},image.tag={tag},fullnameOverride={name}"
-        self._options = (*options, "--set-string", names)
+        self.options = (*options, "--set-string", names)
 
     def helm(self, *arguments: str) -> str:
         """Runs Helm in the namespace."""
@@ -70,7 +70,7 @@ class Release:
     def upgrade(self, *values: str, wait: bool = True) -> None:
         """Installs or upgrades; with `wait`, returns once all pods are ready."""
         command = ["upgrade", "--install", self._release, str(CHART), "--timeout=10m"]
-        command += [*self._options, *(["--wait"] if wait else [])]
+        command += [*self.options, *(["--wait"] if wait else [])]
         self.helm(*command, *(f"--set={value}" for value in values))
 
     def request(self, question: str) -> dict[str, Any]:

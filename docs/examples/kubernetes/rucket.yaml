@@ -716,12 +716,16 @@ data:
     
     from __future__ import annotations
     
+    import http.client
     import os
     import re
+    import sys
     import time
+    import tomllib
+    from contextlib import closing, suppress
     from pathlib import Path
     
-    from admin_api import AdminApi, AdminError
+    from admin_api import CONNECT_TIMEOUT_S, AccessError, AdminApi, AdminError
     from kubernetes_api import ACCOUNT, KubernetesApi, KubernetesError
     from reporting import log
     from signing import Credentials
@@ -730,6 +734,7 @@ data:
     BOOTSTRAP_NODE_COUNT = 3
     POLL_S = 2
     ATTEMPT_COUNT = 4
+    WAIT_WITHOUT_METRICS_S = 60
     ZONE = "topology.kubernetes.io/zone"
     
     
@@ -750,7 +755,7 @@ data:
                 Pod(f"{set_name}-{each}", each, f"{set_name}-{each}.{domain}", scheme)
                 for each in range(BOOTSTRAP_NODE_COUNT)
             ]
-            join(AdminApi(domain, root), bootstrap_pods, name, address)
+            join(AdminApi(domain, root), bootstrap_pods, name, address, metrics_port(template))
         if os.environ.get("GUARDED") == "true":
             report_start(api, set_name, name)
     
@@ -774,37 +779,89 @@ data:
         return f"zone={zone},host={machine[:64]}" if zone else f"host={machine[:64]}"
     
     
-    def join(admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str) -> None:
-        """Adds this node to the cluster, unless it is already a member or a bootstrap node.
+    def metrics_port(template: str) -> int | None:
+        """Returns the port of the metrics endpoint, or None if other pods cannot reach the endpoint."""
+        metrics = tomllib.loads(template).get("metrics", {})
+        is_reachable = metrics.get("enabled", True) and metrics.get("bind") in {"0.0.0.0", "::"}
+        return metrics.get("port") if is_reachable else None
     
-        Waits until the cluster responds.
+    
+    def join(
+        admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str, port: int | None
+    ) -> None:
+        """Returns once this node belongs to the cluster, and adds the node if necessary.
+    
+        The bootstrap pods restart last in a rolling update. If the update changes the root key or the
+        TLS settings, this pod cannot use their admin API. Their metrics on `port` need neither a key
+        nor TLS, and show whether this node is already a member. The node's volume does not show that,
+        because a removed node keeps its volume.
         """
         address = f"[{address}]:9002" if ":" in address else f"{address}:9002"
-        reported = ""
+        reported, started_at = "", time.monotonic()
         while True:
-            terms, problem = [], "No quorum exists yet."
-            for pod in bootstrap_pods:
-                try:
-                    terms.append(admin.request(pod, "GET", "/_cluster/status")["term"])
-                    if not terms[-1]:
-                        continue
-                    nodes = admin.request(pod, "GET", "/_cluster/nodes")["nodes"]
-                    if all(node["name"] != name for node in nodes):
-                        admin.request(
-                            pod, "POST", "/_cluster/nodes", {"name": name, "address": address}
-                        )
-                except AdminError as error:
-                    problem = str(error)
-                else:
-                    log("This node is a member of the cluster.")
-                    return
-            if terms == [0] * len(bootstrap_pods):
-                log("This node is one of the initial nodes that bootstrap the cluster.")
+            try:
+                add_node(admin, bootstrap_pods, name, address)
+            except AdminError as error:
+                problem = error
+            else:
                 return
-            if problem != reported:
+            if port is None:
+                if time.monotonic() - started_at >= WAIT_WITHOUT_METRICS_S:
+                    log(
+                        f"Starting without a check of this node's membership. {problem} If this node "
+                        "is new, delete its pod after you have fixed that problem."
+                    )
+                    return
+            elif any(reports_member(pod, port, name) for pod in bootstrap_pods):
+                log("This node is a member of the cluster.")
+                return
+            elif isinstance(problem, AccessError):
+                # Kubernetes restarts the container with the Secret's current keys.
+                sys.exit(
+                    f"This new node cannot join the cluster. {problem} Restore the root key and the CA "
+                    "that the running pods use, and change them after all new pods have joined."
+                )
+            if str(problem) != reported:
+                reported = str(problem)
                 log(f"Waiting for the cluster. {problem}")
-                reported = problem
             time.sleep(POLL_S)
+    
+    
+    def add_node(admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str) -> None:
+        """Adds this node to the cluster, unless it is already a member or a bootstrap node.
+    
+        Raises:
+            AdminError: no pod accepted the request.
+        """
+        terms, problem = [], AdminError("No quorum exists yet.")
+        for pod in bootstrap_pods:
+            try:
+                terms.append(admin.request(pod, "GET", "/_cluster/status")["term"])
+                if not terms[-1]:
+                    continue
+                nodes = admin.request(pod, "GET", "/_cluster/nodes")["nodes"]
+                if all(node["name"] != name for node in nodes):
+                    admin.request(pod, "POST", "/_cluster/nodes", {"name": name, "address": address})
+            except AdminError as error:
+                problem = error
+            else:
+                log("This node is a member of the cluster.")
+                return
+        if terms != [0] * len(bootstrap_pods):
+            raise problem
+        log("This node is one of the initial nodes that bootstrap the cluster.")
+    
+    
+    def reports_member(pod: Pod, port: int, name: str) -> bool:
+        """Whether a pod's metrics list the node `name`. A removed node has the value NaN."""
+        series = rf'(?m)^rucket_cluster_node_in_reach\{{[^}}]*\bnode="{re.escape(name)}"[^}}]*\}} [01]'
+        with (
+            suppress(OSError, http.client.HTTPException),
+            closing(http.client.HTTPConnection(pod.address, port, CONNECT_TIMEOUT_S)) as connection,
+        ):
+            connection.request("GET", "/metrics")
+            return bool(re.search(series, connection.getresponse().read().decode(errors="replace")))
+        return False
     
     
     def report_start(api: KubernetesApi, set_name: str, name: str) -> None:
@@ -1373,7 +1430,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: af90732cc6b1c98513088516c9e4425557269ec09d4d71b846b3e61d733771ba
+        checksum/scripts: ae0d7154bed59574fb2e37f4981c28808ca7dd7799dd87b880439e8ae51e16a6
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

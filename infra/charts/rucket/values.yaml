@@ -21,8 +21,8 @@ clusterDomain: cluster.local
 commonLabels: {} # for all objects and pods, except volume claims and extraObjects
 
 # The root credentials and the cluster secret. Omitted values are generated at the first install and stored
-# in a Secret that survives an uninstall. Tools that render the chart without access to Kubernetes, such as
-# Argo CD, would generate new values each time, so set `existingSecret` with those tools.
+# in a Secret that survives an uninstall. With `helm template` and Argo CD, a job creates that Secret once,
+# and the rendered manifests never contain a generated value.
 auth:
   # keys: access_key, secret_key, cluster_secret (32 or more characters), and region_secret with `geo`
   existingSecret: ""
@@ -151,7 +151,9 @@ geo:
   service:
     type: ClusterIP
     clusterIP: "" # this region's IP address in `regions`, if all regions share a Kubernetes cluster
-    loadBalancerIP: ""
+    loadBalancerIP: "" # leave empty if `regions` has a DNS name for this region
+    loadBalancerClass: ""
+    loadBalancerSourceRanges: [] # the networks of the other regions
     annotations: {}
 
 metrics:

@@ -59,10 +59,6 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 {{- end -}}
 
-{{- define "rucket.secret" -}}
-{{- default (include "rucket.fullname" .) .Values.auth.existingSecret -}}
-{{- end -}}
-
 {{- define "rucket.serviceAccount" -}}
 {{- if .Values.serviceAccount.create -}}
 {{- default (include "rucket.fullname" .) .Values.serviceAccount.name -}}
@@ -179,17 +175,18 @@ expect_nodes = {{ $root.Values.replicaCount }}
 {{/* Root credentials and shared secrets, as settings of the server. */}}
 {{- define "rucket.secretSettings" -}}
 {{- $secret := include "rucket.secret" . -}}
+{{- $clusterSecret := include "rucket.secretWith" (list . .Values.auth.clusterSecret) -}}
 - name: RUCKET__AUTH__ACCESS_KEY
   valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: access_key}}
 - name: RUCKET__AUTH__SECRET_KEY
   valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: secret_key}}
 {{- if gt (int .Values.replicaCount) 1 }}
 - name: RUCKET__CLUSTER__SECRET
-  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: cluster_secret}}
+  valueFrom: {secretKeyRef: {name: {{ quote $clusterSecret }}, key: cluster_secret}}
 {{- end }}
 {{- if .Values.geo.regions }}
 - name: RUCKET__GEO__SECRET
-  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: region_secret}}
+  valueFrom: {secretKeyRef: {name: {{ include "rucket.secretWith" (list . .Values.geo.secret) | quote }}, key: region_secret}}
 {{- end }}
 {{- if hasPrefix "s3://" (default "" (.Values.backup).target) }}
 {{- $backup := required "backup.existingSecret is missing. Set it to a Secret with the access_key and secret_key for backup.url" .Values.backup.existingSecret }}

@@ -22,6 +22,9 @@ of them as PreSync hooks. A rollback runs the job that was stored with the revis
 {{- if and (ge $before 3) (gt $replicas $before) (not (dig "metadata" "annotations" "rucket/drains-on-rollback" "" $set)) }}
 {{- fail (printf "replicaCount: %s was installed by an older chart, and a rollback to that revision would remove the new pods without draining them. Upgrade with %d replicas first, and then raise the number." $name $before) }}
 {{- end }}
+{{- if and (ge $before 3) (gt $replicas $before) (include "rucket.accessChanges" (list $ $set)) }}
+{{- fail (printf "replicaCount: this upgrade of %s also changes the root key or the TLS settings, so the new pods could not ask the running pods to add them. Nothing was changed. Upgrade with %d replicas first, and then raise the number." $name $before) }}
+{{- end }}
 {{- if le $before $replicas }}
 {{- $_ := unset $images "remove-nodes" }}
 {{- end }}

@@ -65,6 +65,12 @@ spec:
   {{- with .Values.geo.service.loadBalancerIP }}
   loadBalancerIP: {{ . }}
   {{- end }}
+  {{- with .Values.geo.service.loadBalancerClass }}
+  loadBalancerClass: {{ . }}
+  {{- end }}
+  {{- with .Values.geo.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
+  {{- end }}
   selector: {{- include "rucket.selector" . | nindent 4 }}
   ports: [{name: region, port: 9004, targetPort: region}]
 {{- end }}

@@ -22,13 +22,14 @@ from rucket_platform.components.host_region import (
 )
 from rucket_platform.components.identity import declare_identity, stable_name
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
-from rucket_platform.components.kubernetes_locations import kubernetes_locations
+from rucket_platform.components.kubernetes_locations import chart_secret, kubernetes_locations
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
 from rucket_platform.provider.component_schema import DEPLOYMENT_TYPE
+from rucket_platform.provider.replication import obsolete_replication_directory
 from rucket_platform.provider.resources import (
     Certificates,
     CertificatesArgs,
@@ -167,7 +168,7 @@ class Deployment(pulumi.ComponentResource):
         return {name: region.outputs for name, region in regions.items()}
 
     def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
-        """Create regions that run locally or in Kubernetes. Their secrets are stored locally."""
+        """Create regions that run locally or in Kubernetes."""
         topology = self._args.topology
         shared = self._create_replication() if topology.replicate else None
         regions: dict[str, Region] = {}
@@ -246,7 +247,12 @@ class Deployment(pulumi.ComponentResource):
             regions=[f"{region.name}={region.s3_region}" for region in topology.regions],
         )
         if topology.has_pods:
-            args = replace(args, pods=kubernetes_locations(topology))
+            args = replace(
+                args,
+                directory=obsolete_replication_directory(self._args.directory),
+                pods=kubernetes_locations(topology),
+                chart_secrets=[chart_secret(region) for region in topology.regions],
+            )
         given = topology.given_credentials
         if given is not None:
             args = replace(

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.provider.guards.region_layout import volume_values
+
 if TYPE_CHECKING:
-    from rucket_platform.topology import Topology
+    from rucket_platform.topology import Region, Topology
 
 
 def kubernetes_locations(topology: Topology) -> dict[str, dict[str, Any]]:
@@ -23,4 +25,16 @@ def kubernetes_locations(topology: Topology) -> dict[str, dict[str, Any]]:
         }
         for region in topology.regions
         if region.kubernetes is not None
+    }
+
+
+def chart_secret(region: Region) -> dict[str, str | None]:
+    """Return the location of the Secret in which the chart keeps a region's credentials."""
+    pods = region.kubernetes
+    assert pods is not None
+    return {
+        "release": region.name,
+        "namespace": pods.namespace,
+        "context": pods.context,
+        "secret": volume_values(region.name, pods.values)["name"],
     }

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pulumi
 
+from rucket_platform.components.kubernetes_locations import chart_secret
 from rucket_platform.components.region import Region, RegionArgs
-from rucket_platform.provider.guards.region_layout import volume_values
+from rucket_platform.provider.credentials import obsolete_directory
 from rucket_platform.provider.resources import (
     Credentials,
     CredentialsArgs,
@@ -17,6 +18,7 @@ from rucket_platform.provider.resources import (
     HelmReleaseArgs,
 )
 from rucket_platform.settings_file.host_addresses import replication_addresses
+from rucket_platform.substrates.helm_releases import chart_digest
 from rucket_platform.topology import DataRemoval
 from rucket_platform.topology.value_checks import is_dns_name
 
@@ -34,7 +36,7 @@ IMAGE: Final = "RUCKET_PODS_IMAGE"
 class KubernetesRegionArgs(RegionArgs):
     """The arguments of a region in Kubernetes.
 
-    `directory` holds only the region's credentials, and `command` is ignored.
+    Nothing is stored in `directory`, and `command` is ignored.
 
     Attributes:
         topology: The whole topology. It is required even if replication is disabled.
@@ -59,15 +61,12 @@ class KubernetesRegion(Region):
         pods = self._pods
         names = [f"{self._name}-{number}" for number in range(pods.replicas)]
         members = names if pods.replicas > 1 else None
-        release = self._args.region.name
-        secret = {
-            "release": release,
-            "namespace": pods.namespace,
-            "context": pods.context,
-            "secret": volume_values(release, pods.values)["name"],
-        }
         return replace(
-            super()._credentials_args(), members=members, in_kubernetes=True, chart_secret=secret
+            super()._credentials_args(),
+            directory=obsolete_directory(self._args.directory),
+            members=members,
+            in_kubernetes=True,
+            chart_secret=chart_secret(self._args.region),
         )
 
     def _create_nodes(self) -> Sequence[HelmRelease]:
@@ -81,6 +80,7 @@ class KubernetesRegion(Region):
             start_timeout_s=args.start_timeout_s,
             stack=None if args.hosts is None else args.hosts.stack,
             image=args.image,
+            chart=chart_digest(),
             owner=args.owner,
         )
         return [HelmRelease(f"{self._name}-pods", release, self._child_options())]

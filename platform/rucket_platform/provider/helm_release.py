@@ -5,6 +5,7 @@
 | region, namespace, context         | replacement, deleting the old release first               |
 | context, for the same cluster      | in place                                                  |
 | values, endpoint, start_timeout_s  | in place: `helm upgrade` restarts pods as needed          |
+| chart (the digest of its files)    | likewise                                                  |
 | status (found by refresh)          | in place: repair                                          |
 
 Regions are updated in sequence, and the update halts at the first region that fails. `image` is the
@@ -13,6 +14,7 @@ image in the stack file. The state keeps the earlier image as `previous_image` f
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
@@ -27,7 +29,9 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 _REPLACING = ("region", "namespace", "context")
-_IN_PLACE = ("values", "endpoint", "start_timeout_s", "image")
+_IN_PLACE = ("values", "endpoint", "start_timeout_s", "image", "chart")
+
+_logger = logging.getLogger(__name__)
 
 
 class HelmReleaseKind:
@@ -37,7 +41,7 @@ class HelmReleaseKind:
     secrets = frozenset({"secretKey", "clusterSecret", "secret"})
     inputs: Mapping[str, bool] = {
         **dict.fromkeys((*_REPLACING, *_IN_PLACE), True),
-        **dict.fromkeys(("context", "stack", "image", "owner"), False),
+        **dict.fromkeys(("context", "stack", "image", "chart", "owner"), False),
     }
     desired: Mapping[str, str] = {"status": NodeStatus.RUNNING.value}
 
@@ -97,6 +101,8 @@ class HelmReleaseKind:
                     "failed. Fix that failure, and run `up` again."
                 )
             try:
+                if state.get("status") == NodeStatus.NOT_READY:
+                    self._releases.prepare_repair(plan)
                 self._releases.ensure(plan)
             except SubstrateError:
                 self._restarts.failed_nodes[stack] = f"region {plan.name}"
@@ -104,19 +110,28 @@ class HelmReleaseKind:
         return _updated(state, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
-        """Check whether the release exists and its last upgrade succeeded."""
+        """Check that the live objects match the state, and that most pods are ready."""
         if not state:
             raise ResourceRefused(
                 f"{resource_id} can't be imported. Declare the region in the stack file, and run "
                 "`up` instead."
             )
-        status = self._releases.status(release_plan(state))
-        return None if status is NodeStatus.ABSENT else ReadResult(_state(state, status), inputs)
+        plan = release_plan(state)
+        found = self._releases.observe(plan)
+        if found.status is NodeStatus.ABSENT:
+            return None
+        if found.problem:
+            _logger.warning("%s: %s.", plan.pods.title, found.problem)
+        # A single lost machine must not make every `up` wait and fail.
+        status = NodeStatus.RUNNING if found.heals_itself else found.status
+        return ReadResult(_state(state, status), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Uninstall the release."""
         del resource_id
-        self._releases.remove(release_plan(state))
+        plan = release_plan(state)
+        self._releases.await_operation(plan)
+        self._releases.remove(plan)
 
     def _has_failed(self, plan: ReleasePlan) -> bool:
         """Return whether Helm left a failed release behind.
@@ -133,7 +148,7 @@ class HelmReleaseKind:
 
 def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:
     """Build a release's plan from inputs or from recorded state."""
-    context, values = inputs.get("context"), inputs["values"]
+    context, chart, values = inputs.get("context"), inputs.get("chart"), inputs["values"]
     assert isinstance(values, dict)
     return ReleasePlan(
         name=str(inputs["region"]),
@@ -141,6 +156,7 @@ def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:
         context=None if context is None else str(context),
         values=values,
         timeout_s=float(str(inputs["start_timeout_s"])),
+        chart=None if chart is None else str(chart),
     )
 
 

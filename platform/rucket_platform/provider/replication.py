@@ -3,7 +3,9 @@
 The resource holds the secret that authenticates regions to each other, and the root credentials for
 new regions. The credentials come from the first region that already has some, so that the same pair
 works everywhere. The secret and the credentials are generated once and stored in the stack's
-encrypted state and in an owner-only file next to the regions.
+encrypted state and in an owner-only file next to the regions. Regions in Kubernetes have no such
+file, because their charts' Secrets hold the same values. If an earlier release left a file for such
+regions, the next `up` removes the file.
 
 All nodes depend on this resource, so it is updated first. The update waits for a removed region to
 hand over its data while the remaining regions still accept replication traffic from that region.
@@ -31,7 +33,7 @@ from rucket_platform.substrates.node_files import write_private
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from rucket_platform.provider.node import NodeKind
     from rucket_platform.substrates.helm_releases import HelmReleases
@@ -45,19 +47,26 @@ class ReplicationKind:
     """Manages the secrets shared by all regions of a deployment.
 
     Each element of `regions` is `NAME=S3_REGION`. `pods` maps the name of each Kubernetes region to
-    its `namespace`, `context`, `s3_region` and `start_timeout_s`.
+    its `namespace`, `context`, `s3_region` and `start_timeout_s`. `read_chart_secret` returns the
+    secrets at one of the locations in `chart_secrets`.
     """
 
     token = "rucket:platform:Replication"
     secrets = frozenset({"given_secret_access_key", "secret_access_key", "geo_secret"})
     inputs: Mapping[str, bool] = {
-        **dict.fromkeys(("directory", "data", "regions"), True),
-        **dict.fromkeys((*_GIVEN, "pods"), False),
+        **dict.fromkeys(("data", "regions"), True),
+        **dict.fromkeys(("directory", *_GIVEN, "pods", "chart_secrets"), False),
     }
     desired: Mapping[str, object] = {"stored": True}
 
-    def __init__(self, nodes: NodeKind, releases: HelmReleases) -> None:
+    def __init__(
+        self,
+        nodes: NodeKind,
+        releases: HelmReleases,
+        read_chart_secret: Callable[[Properties], dict[str, str]] = lambda _: {},
+    ) -> None:
         self._nodes, self._releases = nodes, releases
+        self._read_chart_secret = read_chart_secret
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Accept all inputs, because they were already validated as part of the topology."""
@@ -65,14 +74,14 @@ class ReplicationKind:
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Update in place, but replace the resource if its directory changes.
-
-        With Kubernetes regions, the resource is not replaced, because a new directory only means
-        that a different checkout is used.
-        """
+        """Update in place, but replace the resource if the directory of local regions changes."""
         in_place = changed(("data", "regions", "pods", "stored", *_GIVEN), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
-        move_effect = Effect.UPDATE if inputs.get("pods") else Effect.REPLACE
+        if inputs.get("pods"):
+            directory = inputs.get("directory")
+            has_file = directory and obsolete_replication_directory(Path(directory))
+            return effects | ({"directory": Effect.UPDATE} if has_file else {})
+        move_effect = Effect.UPDATE if state.get("pods") else Effect.REPLACE
         return effects | dict.fromkeys(changed(("directory",), state, inputs), move_effect)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
@@ -84,7 +93,12 @@ class ReplicationKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Take the secrets from the inputs, the secrets file or a region, or else generate them."""
-        return inputs["directory"], self._ensure({}, inputs)
+        kept: dict[str, str] = {}
+        for location in inputs.get("chart_secrets", ()):
+            kept = self._read_chart_secret(location) | kept
+        return "kubernetes" if inputs.get("pods") else inputs["directory"], self._ensure(
+            kept, inputs
+        )
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the secrets file still matches the state."""
@@ -92,6 +106,8 @@ class ReplicationKind:
             raise ResourceRefused(
                 f"{resource_id} can't be imported. Set `replicate: true` instead."
             )
+        if inputs.get("pods"):
+            return ReadResult(_state(inputs, state), inputs)
         is_stored = _stored(Path(inputs["directory"])) == _persisted(state)
         return ReadResult({**_state(inputs, state), "stored": is_stored}, inputs)
 
@@ -108,16 +124,16 @@ class ReplicationKind:
         remaining = {name: after[name] for name in before.keys() & after.keys()}
         for name in before:
             if name not in remaining and name not in lost_regions():
-                leaving = self._removed_region(name, Path(resource_id), state, inputs)
+                directory = Path(state.get("directory", resource_id))
+                leaving = self._removed_region(name, directory, state, inputs)
                 decommission_region(leaving, frozenset(remaining.values()))
         return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the secrets file unless the data is kept, or a node still needs the file."""
         del resource_id
-        directory = Path(state["directory"])
-        if state["data"] == DataRemoval.DELETE and not any(directory.glob("*/*/rucket.toml")):
-            _file(directory).unlink(missing_ok=True)
+        if state["data"] == DataRemoval.DELETE and "directory" in state:
+            _remove_file(Path(state["directory"]))
 
     def _removed_region(
         self, name: str, directory: Path, state: Properties, inputs: Properties
@@ -135,18 +151,28 @@ class ReplicationKind:
         return RemovedLocalRegion(directory / name, self._nodes)
 
     def _ensure(self, state: Properties, inputs: Properties) -> Properties:
-        directory = Path(inputs["directory"])
-        values = {
-            **generated_pair(),
-            "geo_secret": secrets.token_hex(_SECRET_BYTES),
-            **_first_stored_pair(directory, inputs["regions"]),
-            **_stored(directory),
-            **state,
-            **given_pair(inputs),
-        }
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_private(_file(directory), json.dumps(_persisted(values), indent=2) + "\n")
+        directory = Path(inputs["directory"]) if inputs.get("directory") else None
+        values = {**generated_pair(), "geo_secret": secrets.token_hex(_SECRET_BYTES)}
+        if directory is not None:
+            values |= _first_stored_pair(directory, inputs["regions"]) | _stored(directory)
+        values |= state | given_pair(inputs)
+        if directory is not None and inputs.get("pods"):
+            _remove_file(directory)
+        elif directory is not None:
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            write_private(_file(directory), json.dumps(_persisted(values), indent=2) + "\n")
         return _state(inputs, values)
+
+
+def obsolete_replication_directory(directory: Path) -> str | None:
+    """Return a Kubernetes deployment's directory if it has a secrets file that no node needs."""
+    is_obsolete = _file(directory).exists() and not any(directory.glob("*/*/rucket.toml"))
+    return str(directory) if is_obsolete else None
+
+
+def _remove_file(directory: Path) -> None:
+    if obsolete_replication_directory(directory):
+        _file(directory).unlink(missing_ok=True)
 
 
 def _require_same_s3_regions(state: Properties, inputs: Properties) -> None:
@@ -183,4 +209,7 @@ def _persisted(values: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _state(inputs: Properties, values: Mapping[str, Any]) -> Properties:
-    return {**inputs, **_persisted(values), "stored": True}
+    state = {**inputs, **_persisted(values), "stored": True}
+    if inputs.get("pods"):
+        state.pop("directory", None)
+    return state

@@ -87,14 +87,14 @@ class CredentialsArgs:
         members: The node names, if the region is a cluster. A cluster also gets a cluster secret.
         shared_access_key_id: The ID of the key pair that a new region adopts instead of
             generating a pair.
-        in_kubernetes: Whether the nodes run in Kubernetes. If so, `directory` holds only the
-            credentials.
+        in_kubernetes: Whether the nodes run in Kubernetes. If so, `directory` is set only if an
+            earlier release left a credentials file there.
         regions_of_deployment: The names of all regions. See `provider/replication_shutdown.py`.
         chart_secret: The `release`, `namespace`, `context` and name (`secret`) of the Kubernetes
             Secret from which a new resource recovers existing credentials.
     """
 
-    directory: str
+    directory: str | None
     data: str
     given_access_key_id: pulumi.Input[str] | None = None
     given_secret_access_key: pulumi.Input[str] | None = None
@@ -149,15 +149,18 @@ class ReplicationArgs:
 
     Attributes:
         regions: A `NAME=S3_REGION` entry for each region, in declaration order.
-        pods: The location of each Kubernetes region, by name.
+        pods: The location of each Kubernetes region, by name. If this is set, `directory` is set
+            only if an earlier release left a secrets file there.
+        chart_secrets: The `chart_secret` of each Kubernetes region. See `CredentialsArgs`.
     """
 
-    directory: str
+    directory: str | None
     data: str
     regions: list[str]
     given_access_key_id: pulumi.Input[str] | None = None
     given_secret_access_key: pulumi.Input[str] | None = None
     pods: Mapping[str, Any] | None = None
+    chart_secrets: list[dict[str, str | None]] | None = None
 
 
 class Replication(_Resource[ReplicationArgs]):
@@ -180,6 +183,7 @@ class HelmReleaseArgs:
     start_timeout_s: float
     stack: str | None = None
     image: str | None = None
+    chart: str | None = None
     owner: Mapping[str, Any] | None = None
 
 

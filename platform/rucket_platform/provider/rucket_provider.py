@@ -395,7 +395,7 @@ def _kinds(
         nodes,
         CredentialsKind(credentials_in_kubernetes),
         CertificatesKind(),
-        ReplicationKind(nodes, releases),
+        ReplicationKind(nodes, releases, credentials_in_kubernetes),
         EndpointKind(LoadBalancers()),
         MonitoringKind(MonitoringServices()),
         HelmReleaseKind(releases, restarts),

@@ -23,6 +23,7 @@ _TYPES: dict[str, dict[str, object]] = {
     **dict.fromkeys(BUCKET_SETTINGS, _ANY),
     "alertmanagers": {"type": "array", "items": _TEXT},
     "chart_secret": {"type": "object", "additionalProperties": _TEXT},
+    "chart_secrets": {"type": "array", "items": _ANY},
     "client_ids": {"type": "array", "items": _TEXT},
     "command": {"type": "array", "items": _TEXT},
     "document": _ANY,

@@ -179,9 +179,10 @@ def _inspect_host(outputs: Mapping[str, Any]) -> NodeView:
 
 
 def _inspect_release(outputs: Mapping[str, Any]) -> NodeView:
-    plan = release_plan(outputs)
+    plan = release_plan(plaintext(outputs))
     try:
-        status, failure = HelmReleases().status(plan), ""
+        found = HelmReleases().observe(plan)
+        status, failure = found.status, found.problem
     except SubstrateError as error:
         status, failure = NodeStatus.UNREACHABLE, str(error)
     return NodeView(
@@ -226,8 +227,13 @@ def _role(member: MemberRecord) -> str:
 
 def plaintext(value: Any) -> Any:
     """Unwrap a value from an exported state, in which secrets are wrapped and JSON-encoded."""
-    is_secret = isinstance(value, dict) and "plaintext" in value
-    return json.loads(value["plaintext"]) if is_secret else value
+    if isinstance(value, list):
+        return [plaintext(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if "plaintext" in value:
+        return plaintext(json.loads(value["plaintext"]))
+    return {key: plaintext(item) for key, item in value.items()}
 
 
 def _disk_use_bytes(directory: Path) -> int:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import subprocess
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.console import Console
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.resources import resource
+from rucket_platform.substrates.helm_objects import compare_objects, restore_settings
+from rucket_platform.substrates.helm_operations import finish_operation, run_label
 from rucket_platform.substrates.pods import Pods, is_ready, problem_of
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.tools.helm import ensure_helm
@@ -20,12 +23,15 @@ from rucket_platform.tools.progress import Progress
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from pathlib import Path
 
 CHART: Final = resource("chart")
+_CHART_SUFFIXES: Final = frozenset({".json", ".py", ".tpl", ".txt", ".yaml"})
 _STATUS_TIMEOUT_S: Final = 30.0
 _DEPLOYED: Final = "deployed"
 _LEAVING: Final = "refuses clients: it leaves its deployment"
 _FIELD_CONFLICT: Final = "conflict occurred while applying"
+_LOCKED: Final = ("another operation", "has no deployed releases")
 _NOT_FOUND: Final = "release: not found"
 _UNREACHABLE: Final = "cluster unreachable"
 _ADDRESS_REFUSED: Final = "failed to allocate IP"
@@ -41,6 +47,7 @@ class ReleasePlan:
         context: The kubeconfig context, or None for the current context.
         values: The chart values, including secrets.
         timeout_s: The maximum time for pods to become ready and for data to move.
+        chart: The digest of the chart, or None if it was not recorded.
     """
 
     name: str
@@ -48,11 +55,38 @@ class ReleasePlan:
     context: str | None
     values: Mapping[str, Any]
     timeout_s: float
+    chart: str | None = None
 
     @property
     def pods(self) -> Pods:
         """The pods of the release."""
         return Pods(self.name, self.namespace, self.context)
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """The live state of a release.
+
+    Attributes:
+        problem: The reason why the release is not ready, or an empty string.
+        heals_itself: Whether the only problem is a minority of unready pods. Kubernetes restarts
+            those pods, and the region keeps serving.
+    """
+
+    status: NodeStatus
+    problem: str = ""
+    heals_itself: bool = False
+
+
+@cache
+def chart_digest(chart: Path = CHART) -> str:
+    """Return a digest of the chart's files, which is the same in every checkout."""
+    digest = hashlib.sha256()
+    for file in sorted(chart.rglob("*")):
+        if file.is_file() and file.suffix in _CHART_SUFFIXES and not file.name.startswith("."):
+            digest.update(f"{file.relative_to(chart).as_posix()}\0".encode())
+            digest.update(hashlib.sha256(file.read_bytes()).digest())
+    return digest.hexdigest()[:16]
 
 
 class HelmReleases:
@@ -64,14 +98,8 @@ class HelmReleases:
         Raises:
             SubstrateError: Helm failed, or the pods were not ready in time.
         """
-        timeout = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s")
-        command = ("upgrade", "--install", plan.name, str(CHART), "--create-namespace", *timeout)
-        upgrade = partial(
-            _helm, plan, *command, "-f", "-", values=plan.values, timeout_s=plan.timeout_s * 3
-        )
-        result = upgrade()
-        if _FIELD_CONFLICT in result.stderr:
-            result = upgrade("--force-conflicts")  # Helm 3 does not need this flag.
+        command = ("--install", plan.name, str(CHART), "--create-namespace")
+        result = _upgrade(plan, command, _description(plan.chart), plan.values)
         if result.returncode != 0:
             reason = _reason(result)
             raise SubstrateError(f"{plan.pods.title}: {reason}; {_advice(plan, reason)}")
@@ -87,6 +115,43 @@ class HelmReleases:
             return NodeStatus.ABSENT
         is_healthy = info["status"] == _DEPLOYED and info.get("description") != _LEAVING
         return NodeStatus.RUNNING if is_healthy else NodeStatus.NOT_READY
+
+    def observe(self, plan: ReleasePlan) -> Observation:
+        """Compare Helm's record with the plan, and the live objects with Helm's record.
+
+        Raises:
+            SubstrateError: Kubernetes does not respond.
+        """
+        release = _release(plan)
+        if release is None:
+            return Observation(NodeStatus.ABSENT)
+        if problem := _record_problem(plan, release):
+            return Observation(NodeStatus.NOT_READY, problem)
+        live = compare_objects(plan.pods, release.get("manifest", ""))
+        if live.differences:
+            return Observation(NodeStatus.NOT_READY, ", ".join(live.differences))
+        if live.ready_count < live.pod_count:
+            problem = f"{live.ready_count} of {live.pod_count} pods are ready"
+            return Observation(NodeStatus.NOT_READY, problem, 2 * live.ready_count > live.pod_count)
+        return Observation(NodeStatus.RUNNING)
+
+    def prepare_repair(self, plan: ReleasePlan) -> None:
+        """Undo the drift that an upgrade alone would not repair.
+
+        Raises:
+            SubstrateError: Kubernetes refused a request or does not respond.
+        """
+        self.await_operation(plan)
+        restore_settings(plan.pods, (_release(plan) or {}).get("manifest", ""))
+
+    def await_operation(self, plan: ReleasePlan) -> None:
+        """Return when no install, upgrade or rollback of the release is running.
+
+        Raises:
+            SubstrateError: An operation did not end in time, or Kubernetes does not respond.
+        """
+        if (_info(plan) or {}).get("status", "").startswith("pending-"):
+            finish_operation(plan.pods, plan.timeout_s)
 
     def is_same_release_in(self, plan: ReleasePlan, context: str | None) -> bool:
         """Return whether `context` and the plan's context point to the same release.
@@ -110,15 +175,8 @@ class HelmReleases:
         Raises:
             SubstrateError: Helm failed, or the pods were not ready in time.
         """
-        timeout = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s")
-        command = ("upgrade", plan.name, str(CHART), "--reset-then-reuse-values", *timeout)
-        values = {"geo": {"leaving": True}}
-        result = _helm(
-            plan,
-            *(*command, "--description", _LEAVING, "-f", "-"),
-            values=values,
-            timeout_s=plan.timeout_s * 2,
-        )
+        command = (plan.name, str(CHART), "--reset-then-reuse-values")
+        result = _upgrade(plan, command, _LEAVING, {"geo": {"leaving": True}})
         if result.returncode != 0:
             raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
 
@@ -149,6 +207,48 @@ def volume_policy(values: Mapping[str, Any] | None) -> str | None:
     return policy
 
 
+def _upgrade(
+    plan: ReleasePlan, arguments: tuple[str, ...], description: str, values: Mapping[str, Any]
+) -> subprocess.CompletedProcess[str]:
+    """Run `helm upgrade`, and repeat it after an unfinished operation or a field conflict."""
+    options = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s", "--description", description)
+    command = ("upgrade", *arguments, *options, "-f", "-")
+    upgrade = partial(_helm, plan, *command, values=values, timeout_s=plan.timeout_s * 3)
+    result = upgrade("--labels", run_label())
+    if any(message in result.stderr for message in _LOCKED):
+        finish_operation(plan.pods, plan.timeout_s)
+        result = upgrade("--labels", run_label())
+    if _FIELD_CONFLICT in result.stderr:
+        # Helm 3 does not need this flag.
+        result = upgrade("--labels", run_label(), "--force-conflicts")
+    return result
+
+
+def _description(chart: str | None) -> str:
+    return f"Rucket deployed chart {chart or chart_digest()}"
+
+
+def _record_problem(plan: ReleasePlan, release: Mapping[str, Any]) -> str:
+    """Explain why Helm's latest revision is not the planned one, or return an empty string."""
+    info = release["info"]
+    if info["status"] != _DEPLOYED:
+        return f"Helm reports the status {info['status']}"
+    if info.get("description") == _LEAVING:
+        return "the region refuses clients"
+    has_other_values = "config" in release and _pruned(release["config"]) != _pruned(plan.values)
+    if has_other_values or (plan.chart and info.get("description") != _description(plan.chart)):
+        return "the installed revision differs from the last successful `up`"
+    return ""
+
+
+def _pruned(value: Any) -> Any:
+    """Return chart values without the empty entries, which Helm and Pulumi may drop."""
+    if not isinstance(value, dict):
+        return value
+    entries = {key: _pruned(item) for key, item in value.items()}
+    return {key: item for key, item in entries.items() if item not in (None, {}, [])}
+
+
 def _helm(
     plan: ReleasePlan, *command: str, timeout_s: float, values: Mapping[str, Any] | None = None
 ) -> subprocess.CompletedProcess[str]:
@@ -172,9 +272,15 @@ def _helm(
 
 def _info(plan: ReleasePlan) -> dict[str, Any] | None:
     """Return Helm's status information for the release, or None if it is not installed."""
+    release = _release(plan)
+    return None if release is None else dict(release["info"])
+
+
+def _release(plan: ReleasePlan) -> dict[str, Any] | None:
+    """Return Helm's record of the latest revision, or None if the release is not installed."""
     result = _helm(plan, "status", plan.name, "-o", "json", timeout_s=_STATUS_TIMEOUT_S)
     if result.returncode == 0:
-        return dict(json.loads(result.stdout)["info"])
+        return dict(json.loads(result.stdout))
     if _NOT_FOUND in result.stderr:
         return None
     raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
@@ -206,8 +312,8 @@ def _advice(plan: ReleasePlan, reason: str) -> str:
         kubectl += f" --context {plan.context}"
         helm += f" --kube-context {plan.context}"
     commands = (
-        f"`{kubectl} get pods,events` shows details, and `{helm} rollback {plan.name}` reverts an "
-        "interrupted upgrade"
+        f"`{kubectl} get pods,events` shows details, and `{helm} rollback {plan.name}` reverts a "
+        "failed upgrade"
     )
     return "; ".join([*_problems(plan), commands])
 

@@ -241,5 +241,6 @@ def credentials_in_kubernetes(location: Mapping[str, Any]) -> dict[str, str]:
         "access_key": "access_key_id",
         "secret_key": "secret_access_key",
         "cluster_secret": "cluster_secret",
+        "region_secret": "geo_secret",
     }
     return {name: data[key].decode() for key, name in names.items() if key in data}

@@ -17,7 +17,7 @@ from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
-from rucket_platform.substrates.helm_releases import HelmReleases
+from rucket_platform.substrates.helm_releases import HelmReleases, chart_digest
 from rucket_platform.substrates.substrate import NodeStatus
 from tests.unit.platform.fake_region import answering, compared, other, status
 from tests.unit.platform.provider.fake_helm import PLAN, helm
@@ -124,27 +124,58 @@ def test_regions_in_kubernetes_are_told_of_each_other() -> None:
     assert eu["auth"]["clusterSecret"] != us["auth"]["clusterSecret"]
 
 
-def test_a_colleague_keeps_the_secrets_of_regions_in_kubernetes(tmp_path: Path) -> None:
-    """The state has them; the files of another checkout are copies."""
+def test_regions_in_kubernetes_record_the_chart_but_no_local_directory() -> None:
     resources = given("kubernetes")
-    shared = ReplicationKind(NodeKind(FakeSubstrate()), HelmReleases())
-    for kind, name in ((CredentialsKind(), "eu-root"), (shared, "kubernetes-replication")):
-        told = resources[f"{kind.token.rpartition(':')[2]} {name}"]
-        here, there = (
-            {**told, "directory": str(tmp_path / checkout), "stored": True}
-            for checkout in ("here", "there")
-        )
-        resource_id, before = kind.create(here)
 
-        assert kind.diff(before, there) == {"directory": Effect.UPDATE}
-        after = kind.update(resource_id, before, there)
-        found = kind.read(resource_id, after, there)
+    assert [name for name, inputs in resources.items() if inputs.get("directory")] == []
+    assert resources["HelmRelease eu-pods"]["chart"] == chart_digest()
 
-        assert after == {**before, "directory": there["directory"]}
-        assert found is not None
-        assert kind.diff(found.state, there) == {}
-        kind.delete(resource_id, {**after, "data": "delete"})
-        assert not list((tmp_path / "there").glob("*.json"))
+
+KEPT = {"access_key_id": "a", "secret_access_key": "b", "cluster_secret": "c", "geo_secret": "d"}
+LOCATION = {"release": "eu", "namespace": "store", "secret": "eu"}
+SECRET_KINDS = {
+    "credentials.json": (
+        CredentialsKind(lambda _: KEPT),
+        {"data": "keep", "members": ["eu-0", "eu-1", "eu-2"], "stored": True},
+        {"in_kubernetes": True, "chart_secret": LOCATION},
+    ),
+    "replication.json": (
+        ReplicationKind(NodeKind(FakeSubstrate()), HelmReleases(), lambda _: KEPT),
+        {"data": "keep", "regions": ["eu=eu"], "stored": True},
+        {"pods": {"eu": {"namespace": "store"}}, "chart_secrets": [LOCATION]},
+    ),
+}
+
+
+@pytest.mark.parametrize("file", SECRET_KINDS)
+def test_up_after_down_recovers_the_secrets_from_kubernetes(file: str) -> None:
+    kind, common, in_kubernetes = SECRET_KINDS[file]
+
+    _, state = kind.create(common | in_kubernetes)
+
+    recovered = {key: state[key] for key in KEPT if key in state}
+    assert len(recovered) == 3
+    assert recovered.items() <= KEPT.items()
+
+
+@pytest.mark.parametrize("file", SECRET_KINDS)
+def test_the_secrets_file_of_an_earlier_release_is_removed_in_place(
+    file: str, tmp_path: Path
+) -> None:
+    kind, common, in_kubernetes = SECRET_KINDS[file]
+    inputs, directory = common | in_kubernetes, {"directory": str(tmp_path / "eu")}
+    resource_id, local_state = kind.create(common | directory)
+    released = local_state | in_kubernetes
+    assert (tmp_path / "eu" / file).exists()
+
+    assert kind.diff(released, inputs) == {}  # in a checkout without the file
+    assert kind.diff(released, inputs | directory) == {"directory": Effect.UPDATE}
+    state = kind.update(resource_id, released, inputs | directory)
+
+    assert state | directory == released
+    assert "directory" not in state
+    assert not (tmp_path / "eu" / file).exists()
+    assert kind.diff(kind.read(resource_id, state, inputs | directory).state, inputs) == {}
 
 
 def test_a_region_on_hosts_and_one_in_kubernetes_are_told_of_each_other() -> None:

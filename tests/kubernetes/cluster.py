@@ -31,6 +31,12 @@ _DNS: Final = """.:53 {{
         kubeconfig {kubeconfig} {context}
     }}
 }}
+test:53 {{
+    bind {address}
+    file test.zone {{
+        reload 1s
+    }}
+}}
 """
 
 
@@ -53,6 +59,7 @@ class Cluster:
             Node(self._directory, number + 1, site, self.kubeconfig) for number in range(node_count)
         ]
         self._volume_numbers = count()
+        self._zone_serials = count(1)
 
     def start(self) -> None:
         """Return once all nodes take pods."""
@@ -149,6 +156,13 @@ class Cluster:
         volume = _volume(node, name, storage_class, size_bytes)
         self.kubectl("create", "-f", "-", text=json.dumps(volume))
 
+    def publish_names(self, *records: str) -> None:
+        """Replace the records of the DNS zone `test`, which pods can resolve."""
+        header = ("$TTL 1", f"@ SOA ns admin {next(self._zone_serials)} 60 60 60 1")
+        draft = self._directory / "test.zone.new"
+        draft.write_text("\n".join([*header, *records, ""]))
+        draft.replace(self._directory / "test.zone")
+
     def last_words(self) -> str:
         """The ends of the logs of all its programs."""
         logs = sorted([*self._directory.glob("*.log"), *self._directory.glob("*/*.log")])
@@ -213,6 +227,7 @@ class Cluster:
                 address=self.site.gateway, kubeconfig=self.kubeconfig, context=self.site.context
             )
         )
+        self.publish_names()
         self._start("coredns")
 
     def _write_credentials(self) -> None:

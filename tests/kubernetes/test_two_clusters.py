@@ -7,7 +7,7 @@ that goes to the wrong Kubernetes isn't refused there.
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,6 +30,7 @@ Clusters = dict[str, Cluster]
 _NAMESPACE: Final = "two-clusters"
 _START_S: Final = 600
 _LOAD_BALANCERS: Final = {"eu": "192.0.2.50", "us": "198.51.100.50"}
+_MOVED_LOAD_BALANCERS: Final = {"eu": "192.0.2.51", "us": "198.51.100.51"}
 _PODS: Final = {"eu": ["eu-0", "eu-1", "eu-2"], "us": ["us-0"]}
 _UNREACHABLE: Final = {
     "apiVersion": "v1",
@@ -63,8 +64,8 @@ def clusters(cluster: Cluster) -> Iterator[Clusters]:
         for gate in gates:
             run("iptables", "--insert", *gate)
         for name, one in both.items():
-            # A volume serves one claim, and the stack is made twice.
-            one.add_storage_class(_NAMESPACE, volumes_per_node=2, size_bytes=VOLUME_BYTES)
+            # A volume serves one claim, and the stack is created three times.
+            one.add_storage_class(_NAMESPACE, volumes_per_node=3, size_bytes=VOLUME_BYTES)
             run("ip", "route", "add", _LOAD_BALANCERS[name], "via", one.nodes[0].address)
         yield both
         for gate in gates:
@@ -199,6 +200,79 @@ def test_down_leaves_nothing_in_either(clusters: Clusters, shell: Terminal) -> N
     shell.type("make down")
 
     _await_nothing(clusters)
+
+
+def test_regions_replicate_through_load_balancers_with_dns_names(
+    clusters: Clusters, project: Project, shell: Terminal
+) -> None:
+    """As on EKS, the names resolve only after `up`, and their addresses can change."""
+    topology = _topology()
+    for region in topology["regions"]:
+        region["kubernetes"]["region_address"] = f"{region['name']}.store.test"
+    project.declare(topology)
+
+    with ThreadPoolExecutor(len(clusters)) as pool:
+        provided = pool.map(_provide_named_load_balancer, clusters, clusters.values())
+        shell.type("make up")
+        assert len(list(provided)) == len(clusters)
+
+    assert "following" not in shell.type("make status").out
+    shell.examples["rucket-eu"] = _NAMESPACE
+    found = shell.type(
+        "kubectl -n rucket-eu get service eu-region "
+        "-o jsonpath='{.status.loadBalancer.ingress[0].hostname}'"
+    )
+    assert found.out == "eu-1234.elb.test"
+    with (
+        closing(_client(shell, clusters, "eu")) as eu,
+        closing(_client(shell, clusters, "us")) as us,
+    ):
+        with _named_load_balancers(clusters, _LOAD_BALANCERS):
+            create_bucket(eu, BUCKET)
+            await_objects(us, write_objects(eu, "eu", 3))
+            await_objects(eu, write_objects(us, "us", 3))
+        with _named_load_balancers(clusters, _MOVED_LOAD_BALANCERS):
+            await_objects(us, write_objects(eu, "moved-eu", 3))
+            await_objects(eu, write_objects(us, "moved-us", 3))
+            assert shell.type("make status").out.count("following") == len(REGIONS)
+    assert "is up to date" in shell.type("make preview").out
+    shell.type("make down")
+
+
+def _provide_named_load_balancer(region: str, cluster: Cluster) -> None:
+    """Act as AWS's cloud controller, which reports a host name and rejects a fixed address."""
+    service = ("-n", _NAMESPACE, f"service/{region}-region")
+    wait_until(
+        lambda: bool(cluster.kubectl("get", *service, "--ignore-not-found")),
+        timeout_s=_START_S,
+        description="a Service",
+    )
+    assert _field(cluster, service[-1], "spec.loadBalancerIP") == ""
+    status = {"status": {"loadBalancer": {"ingress": [{"hostname": f"{region}-1234.elb.test"}]}}}
+    cluster.kubectl("patch", *service, "--subresource=status", "--patch", json.dumps(status))
+
+
+@contextmanager
+def _named_load_balancers(clusters: Clusters, addresses: dict[str, str]) -> Iterator[None]:
+    """Forward each address to its region's node port, and publish the DNS names."""
+    records = []
+    with ExitStack() as stack:
+        for name, cluster in clusters.items():
+            port = _field(cluster, f"service/{name}-region", "spec.ports[0].nodePort")
+            forward = ("-j", "DNAT", "--to-destination", f"{cluster.nodes[0].address}:{port}")
+            for rule in (
+                ("PREROUTING", "-t", "nat", "-p", "tcp", "-d", addresses[name], *forward),
+                ("FORWARD", "-m", "conntrack", "--ctorigdst", addresses[name], "-j", "ACCEPT"),
+            ):
+                run("iptables", "--insert", *rule)
+                stack.callback(run, "iptables", "--delete", *rule)
+            records += [
+                f"{name}.store CNAME {name}-1234.elb",
+                f"{name}-1234.elb A {addresses[name]}",
+            ]
+        for cluster in clusters.values():
+            cluster.publish_names(*records)
+        yield
 
 
 def _await_nothing(clusters: Clusters) -> None:

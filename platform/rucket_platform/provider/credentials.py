@@ -76,14 +76,12 @@ class CredentialsKind:
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Require the access key ID and the secret to be given together."""
+        given = [key for key in _GIVEN if inputs.get(key) is not None]
+        if len(given) == 1:
+            return {given[0]: "set both the access key id and the secret access key, or neither"}
         if not inputs.get("directory") and not inputs.get("in_kubernetes"):
             return {"directory": "this field is missing"}
-        given = [key for key in _GIVEN if inputs.get(key) is not None]
-        return (
-            {given[0]: "set both the access key id and the secret access key, or neither"}
-            if len(given) == 1
-            else {}
-        )
+        return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Report changes as in-place updates.

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from rucket_platform.provider.resource_kind import ReadResult, ResourceKind
 
 _PROBE_TIMEOUT_S = 2.0
+_SHARED_ENDPOINT_PROBES = 64
 _NOT_READY = "no node of its region is ready"
 
 _logger = logging.getLogger(__name__)
@@ -55,11 +56,14 @@ def _is_unready(region: Connection) -> bool:
 
 def _refusal(region: Connection) -> str | None:
     """Describe the first node that refuses the root user's requests, if there is such a node."""
-    for endpoint in (region.endpoint, *region.other_endpoints):
+    # A single endpoint may be a Kubernetes Service, which sends each connection to a random pod.
+    repeat_count = 1 if region.other_endpoints else _SHARED_ENDPOINT_PROBES
+    for endpoint in (region.endpoint, *region.other_endpoints) * repeat_count:
         try:
             AdminClient(replace(region, endpoint=endpoint)).info()
         except AdminApiError as error:
             return f"{endpoint} refuses the root key of the last `up` with {error.code}"
         except ServerUnreachable:
-            continue
+            if not region.other_endpoints:
+                break
     return None

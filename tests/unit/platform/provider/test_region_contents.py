@@ -1,6 +1,7 @@
 """A region that cannot serve a refresh must not block the `up` that repairs it."""
 
 import asyncio
+import itertools
 
 import pytest
 from pulumi.provider.experimental.provider import ConfigureRequest, ReadRequest
@@ -64,6 +65,18 @@ def _read(kind, state, handler, *, node_count=1):
 def test_the_state_is_kept_if_a_node_rejects_the_recorded_root_key(kind, caplog):
     assert _read(kind, STATES[kind], RejectsTheKey) == STATES[kind]
     assert "was not checked for drift" in caplog.text
+
+
+def test_the_state_is_kept_if_one_of_the_pods_behind_a_service_rejects_the_key():
+    checks = itertools.count(1)
+
+    class OneOfFivePodsRejectsTheKey(RejectsTheKey):
+        @property
+        def accepted_paths(self):
+            is_old_pod = self.path == "/_admin/v1/info" and next(checks) % 5
+            return (self.path,) if is_old_pod else RejectsTheKey.accepted_paths
+
+    assert _read("Bucket", STATES["Bucket"], OneOfFivePodsRejectsTheKey) == STATES["Bucket"]
 
 
 @pytest.mark.parametrize(("kind", "node_count"), [("Bucket", 3), ("User", 3), ("User", 1)])

@@ -12,10 +12,7 @@ from rucket_platform.installation import user_cache
 PULUMI_VERSION = "3.259.0"
 """The version that is installed if PATH has no compatible Pulumi."""
 OLDEST_PULUMI = (3, 200)
-"""The oldest Pulumi version that is accepted from PATH.
-
-`pyproject.toml` sets the same minimum version for the SDK.
-"""
+"""The oldest Pulumi version that is accepted from PATH."""
 # The newest language host that the Go proxy serves. Official releases include their own.
 LANGUAGE_HOST_VERSION = "3.75.0"
 

@@ -21,10 +21,11 @@ from ipaddress import IPv4Network
 from types import ModuleType, SimpleNamespace
 
 import pulumi
-from pulumi.runtime.mocks import MockMonitor, set_mocks
+from pulumi.runtime.mocks import MockMonitor
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.hosts.machine_restart import MachineRestart
+from tests.support.pulumi_mocks import set_mocks
 from tests.unit.platform import aws_schema
 from tests.unit.platform.engineless_deployment import INFRA, Engine
 

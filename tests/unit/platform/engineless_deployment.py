@@ -12,7 +12,7 @@ from typing import Any
 import pulumi
 import yaml
 from pulumi.output import Unknown
-from pulumi.runtime.mocks import MockCallArgs, MockResourceArgs, Mocks, set_mocks
+from pulumi.runtime.mocks import MockCallArgs, MockResourceArgs, Mocks
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.provider.certificates import CertificatesKind
@@ -26,6 +26,7 @@ from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.support.paths import REPOSITORY
+from tests.support.pulumi_mocks import set_mocks
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate
 
 INFRA = REPOSITORY / "infra"

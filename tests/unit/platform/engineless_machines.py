@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pulumi
-from pulumi.runtime.mocks import MockResourceArgs, set_mocks
+from pulumi.runtime.mocks import MockResourceArgs
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.components.host_address import HostAddress
 from rucket_platform.settings_file.stack_config import read_topology
+from tests.support.pulumi_mocks import set_mocks
 from tests.unit.platform.engineless_deployment import Engine, as_sent
 
 NAMES = ("a", "b", "c")

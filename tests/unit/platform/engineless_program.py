@@ -10,8 +10,8 @@ import sys
 from tempfile import TemporaryDirectory
 
 import pulumi
-from pulumi.runtime.mocks import set_mocks
 
+from tests.support.pulumi_mocks import set_mocks
 from tests.unit.platform.engineless_deployment import Engine
 
 

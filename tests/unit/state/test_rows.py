@@ -157,8 +157,9 @@ def test_fields_of_the_future_may_be_nested_only_so_deeply() -> None:
     user = b"\x01\x99\xa1a\xa1a\xa1a\xa0\x00\xa0\xc0\xc2"
 
     assert rows.USER.decode(user + b"\x91" * 10 + b"\x01").name == "a"
+    # Python 3.14 limits recursion only by the size of the stack.
     with pytest.raises(CorruptionError):
-        rows.USER.decode(user + b"\x91" * 100_000 + b"\x01")
+        rows.USER.decode(user + b"\x91" * 10_000_000 + b"\x01")
 
 
 def test_a_summary_is_the_first_fields_of_what_is_kept() -> None:

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 import ssl
 import tempfile
+import threading
 from functools import cache
 
 import httpx
+
+_FILE_LOCK = threading.Lock()
 
 
 @cache
@@ -26,7 +29,11 @@ def ssl_context_for(ca_pem: str | None) -> ssl.SSLContext:
 
 def ca_file_for(ca_pem: str | None) -> str | None:
     """Return a CA file for libraries such as boto3, or None to use their default CAs."""
-    return None if ca_pem is None else _temporary_ca_file(ca_pem).name
+    if ca_pem is None:
+        return None
+    # Two threads would each create a file, and the file that is not cached would be deleted.
+    with _FILE_LOCK:
+        return _temporary_ca_file(ca_pem).name
 
 
 @cache

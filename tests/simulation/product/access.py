@@ -175,11 +175,11 @@ class AccessClient:
         await self._deployment.gather(self._check_user(region, each) for each in self.users)
 
     def _awaits_operator(self, region, user):
-        """Whether a user's key was still held in old state, which makes the hold permanent."""
-        key_id = user.credentials.access_key_id.encode()
+        """Whether a user or its key was still held in old state, which makes the hold permanent."""
+        row_keys = user.name.encode(), user.credentials.access_key_id.encode()
         return self._deployment.has_old_state and any(
             any(each.is_lost for each in grant.awaited)
-            and any(row.key == key_id for row in grant.rows)
+            and any(row.key in row_keys for row in grant.rows)
             for grant in held_grants(region.contents.snapshot).values()
         )
 

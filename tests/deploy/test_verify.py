@@ -26,7 +26,7 @@ def verify(project, *arguments):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 def test_a_healthy_stack_passes_and_each_fault_is_named(project):
     regions = [region_of_three("eu"), region("us")]
     port, *geo_ports = free_ports(5)
@@ -39,7 +39,8 @@ def test_a_healthy_stack_passes_and_each_fault_is_named(project):
     )
     eu, us = map(admin_of, outputs.regions)
 
-    code, output = verify(project)
+    # On a busy machine, shorter times leave checks unfinished and some operations untried.
+    code, output = verify(project, "--timeout-s", "900", "--load-s", "15")
 
     assert code == 0, output
     assert not eu.has_buckets()

@@ -32,6 +32,7 @@ class Deployment:
         regions: the regions that the deployment currently lists, by name.
         bodies: the data of each write, by write ID.
         claim_counts: how often each kind of claim has been checked.
+        unmapped_copies: see `counting_unmapped_copies`.
         keeper: a region that is never destroyed and never loses a blob.
         has_old_state: whether a region has returned from a snapshot or a backup.
         actions: the procedures and faults that have started, each with the name of its region.
@@ -50,6 +51,7 @@ class Deployment:
         self.model = Model(self.now_s, self.activity, self.log)
         self.bodies = {}
         self.claim_counts = Counter()
+        self.unmapped_copies = Counter()
         self.ways = Links(self.scheduler)
         self.workload = Workload(self)
         self.has_old_state = False

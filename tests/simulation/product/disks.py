@@ -1,11 +1,15 @@
-"""Limits the space for blobs, and inspects the blobs on a server without the server's code."""
+"""Limits the space for blobs, and inspects the blobs on a server."""
 
 from __future__ import annotations
 
 import errno
+from contextlib import contextmanager
 from types import SimpleNamespace
 
+import pytest
+
 from rucket.model.errors import StorageFullError
+from rucket.store.blobs.packed import compactor
 from tests.simulation.cluster.inventory import Inventory
 from tests.simulation.world import DEVICES
 from tests.simulator.breakable_disk import BreakableDisk
@@ -81,3 +85,26 @@ def stored_blobs(server):
         for blob_id, copies in inventory.copies.items()
         if (paths := [path for path in copies if path.startswith(devices)])
     }
+
+
+@contextmanager
+def counting_unmapped_copies(counts):
+    """Counts, by blob ID, the copies that compaction has written but not mapped.
+
+    If a full disk or a crash interrupts compaction, only the orphan scan may find such a copy.
+    """
+    copy, update_maps = compactor._RecordCopier.copy, compactor.Compactor._update_maps
+
+    def count_copy(copier, record):
+        counts[record.header.blob_id] += 1
+        return copy(copier, record)
+
+    def count_mapped(self, segment_id, contents, copies):
+        cost_bytes = update_maps(self, segment_id, contents, copies)
+        counts.subtract(record.header.blob_id for record, _ in copies.copied)
+        return cost_bytes
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(compactor._RecordCopier, "copy", count_copy)
+        patch.setattr(compactor.Compactor, "_update_maps", count_mapped)
+        yield

@@ -97,7 +97,7 @@ async def _until_space_returns(deployment, region):
                     copies[blob_id].append(f"{node.prefix}disk:{paths[0]}")
         for blob_id, paths in copies.items():
             # A replica outside the write quorum may arrive after the deletion, and is an orphan.
-            if len(paths) > (1 if region.cluster else 0):
+            if len(paths) > (1 if region.cluster else 0) + deployment.unmapped_copies[blob_id]:
                 yield f"{region.name} keeps the deleted blob {blob_id.hex()} in {paths[0]}"
 
     await deployment.until_none(remaining, SpaceNotReturnedError, _TIMEOUT_S)

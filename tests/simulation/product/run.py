@@ -15,6 +15,7 @@ from tests.simulation.product import (
     procedures,
 )
 from tests.simulation.product.deployment import Deployment
+from tests.simulation.product.disks import counting_unmapped_copies
 from tests.simulation.product.final_state import check_final_state, until_converged
 from tests.simulation.product.limits import small_limits
 from tests.simulation.product.plan import (
@@ -178,7 +179,8 @@ def run_seed(seed, plan=None, course=random_course, listener=None):
             f"{deployment.plan.node_counts} {' '.join(sorted(deployment.plan.features))}"
         )
         try:
-            deployment.scheduler.run(deployment.observer, _live(deployment, course))
+            with counting_unmapped_copies(deployment.unmapped_copies):
+                deployment.scheduler.run(deployment.observer, _live(deployment, course))
             digest = trace.hexdigest()
         except (Exception, SimulationError) as error:
             raise ProductFailedError(seed, deployment, error) from error

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.model.errors import CorruptionError
+from rucket.model.errors import CorruptionError, StorageFullError
 from rucket.store.blobs.packed.segment_inspection import check_all_segments
 from tests.unit.store.blobs.packed.packed_device import PackedDevice, close, flip, list_all, read
 
@@ -289,6 +289,29 @@ device.bodies = dict.fromkeys(map(bytes.fromhex, sys.argv[3:]), b"")
 disk.left = int(sys.argv[2])
 device.compact()
 """
+
+
+def test_a_copy_that_a_full_disk_left_unmapped_is_listed_as_an_orphan(device, monkeypatch):
+    def refuse(maps):
+        if maps:
+            raise StorageFullError("no room for the map")
+
+    blob_ids = _fill(device, count=4)
+    for blob_id in blob_ids[1:]:
+        device.delete(blob_id)
+    compactor = device.compactor()
+    monkeypatch.setattr(compactor._blobs.relocations, "save", refuse)
+    with pytest.raises(StorageFullError):
+        list(iter(compactor.step, 0))
+    device.delete(blob_ids[0])
+    device.compact()  # The original segment goes while the segment of the copy is still open.
+    close(compactor._blobs)
+    device.compact()
+
+    assert list_all(device.start(), 7) == [blob_ids[0]]
+    device.blobs.delete(blob_ids[0])
+    device.compact()
+    assert device.segment_paths() == device.map_paths() == []
 
 
 def test_a_compactor_that_is_killed_anywhere_loses_nothing(device: PackedDevice) -> None:

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 _NODE_TYPE = "rucket:platform:Node"
 _HOST_NODE_TYPE = "rucket:platform:HostNode"
 _RELEASE_TYPE = "rucket:platform:HelmRelease"
+_SIGNATURE_KEY = "4dabf18193072939515e22adb298388d"
+"""The key with which Pulumi marks a secret or another special value."""
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 _COLOURS = {NodeStatus.RUNNING: "green", NodeStatus.NOT_READY: "yellow"}
 
@@ -231,7 +233,7 @@ def plaintext(value: Any) -> Any:
         return [plaintext(item) for item in value]
     if not isinstance(value, dict):
         return value
-    if "plaintext" in value:
+    if _SIGNATURE_KEY in value and "plaintext" in value:
         return plaintext(json.loads(value["plaintext"]))
     return {key: plaintext(item) for key, item in value.items()}
 

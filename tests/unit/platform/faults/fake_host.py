@@ -54,7 +54,7 @@ def resources(data: str = "keep") -> list[dict[str, Any]]:
         "s3_region": "eu",
         "data_dir": "/var/lib/rucket/data",
         "access_key_id": "root",
-        "secret_access_key": {"plaintext": '"hush"'},
+        "secret_access_key": {"4dabf18193072939515e22adb298388d": "1b", "plaintext": '"hush"'},
         "data": data,
         "start_timeout_s": 60,
     }

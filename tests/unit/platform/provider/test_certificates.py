@@ -97,7 +97,7 @@ def test_certificates_are_renewed_before_they_expire(
     new = KIND.update("test", found.state, inputs())
     again = KIND.read("test", new, inputs())
 
-    exported = {"plaintext": json.dumps(old["issued"])}  # as the engine writes a secret
+    exported = {"4dabf18193072939515e22adb298388d": "1b", "plaintext": json.dumps(old["issued"])}
     resource = {"type": KIND.token, "outputs": {**old, "issued": exported}}
     assert certificates_due([resource])
     assert not certificates_due([{**resource, "outputs": new}])

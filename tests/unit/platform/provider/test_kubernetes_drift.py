@@ -69,7 +69,8 @@ def test_unchanged_objects_with_a_ready_majority_need_no_update(helm, ready_coun
 def test_status_compares_the_decrypted_values(helm):
     values = {**VALUES, "image": {"tag": "1"}}
     refresh(helm, stateful_set(), config={**values, "auth": {"secretKey": "a"}})
-    exported = {**STATE, "values": {**values, "auth": {"secretKey": {"plaintext": '"a"'}}}}
+    secret = {"4dabf18193072939515e22adb298388d": "1b", "plaintext": '"a"'}
+    exported = {**STATE, "values": {**values, "auth": {"secretKey": secret}}}
 
     (view,) = check_nodes([{"type": HelmReleaseKind.token, "outputs": exported}], FakeSubstrate())
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from rucket_platform.stacks.status import check_nodes
+from rucket_platform.stacks.status import check_nodes, plaintext
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from tests.unit.platform.provider.fake_nodes import FakeSubstrate
 from tests.unit.platform.stacks.status_endpoints import Region, endpoint, nobody
@@ -66,3 +66,10 @@ def test_dead_nodes_are_asked_nothing() -> None:
     nodes = check_nodes(resources(nobody(), nobody()), substrate)
 
     assert [(node.status, node.role) for node in nodes] == [(NodeStatus.DEAD, "")] * 2
+
+
+def test_a_chart_value_named_plaintext_is_not_taken_for_a_secret():
+    secret = resources("http://eu")[0]["outputs"]["secret_access_key"]
+    values = {"podLabels": {"plaintext": "no", "team": "a"}, "auth": [secret]}
+
+    assert plaintext(values) == {**values, "auth": ["hush"]}

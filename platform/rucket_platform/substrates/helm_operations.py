@@ -25,7 +25,7 @@ import socket
 import time
 from contextlib import suppress
 from itertools import pairwise
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import TYPE_CHECKING, Any, Final
 
 import psutil
@@ -42,6 +42,8 @@ HELM_TIMEOUT_S: Final = 300.0
 """The default of Helm's `--timeout`."""
 _POLL_S: Final = 3.0
 _LABEL: Final = "rucket-run"
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_PID_NAMESPACE: Final = Path("/proc/self/ns/pid")
 _UNFINISHED: Final = ("pending-install", "pending-upgrade", "pending-rollback", "uninstalling")
 _OPERATIONS: Final = frozenset({"install", "upgrade", "rollback", "uninstall", "delete"})
 
@@ -115,7 +117,14 @@ def _was_started_here(revisions: Sequence[Mapping[str, Any]]) -> bool:
 
 
 def _machine_id() -> str:
-    return hashlib.sha256(socket.gethostname().encode()).hexdigest()[:16]
+    """Identify the processes that `_helm_process` can see.
+
+    CI runners and containers often share a host name. Linux distinguishes them.
+    """
+    parts = [socket.gethostname()]
+    with suppress(OSError):
+        parts += [_BOOT_ID.read_text(encoding="ascii"), str(_PID_NAMESPACE.stat().st_ino)]
+    return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:16]
 
 
 def _helm_process(pods: Pods) -> int | None:

@@ -84,6 +84,19 @@ def test_an_operation_that_died_on_this_machine_is_marked_as_failed_at_once(stat
     assert (labels["version"], labels["status"], release.now_s) == ("10", "failed", 0)
 
 
+@pytest.mark.parametrize("name", ["_BOOT_ID", "_PID_NAMESPACE"])
+def test_a_machine_or_container_with_the_same_host_name_is_another_machine(
+    name, tmp_path, monkeypatch
+):
+    (tmp_path / "other").write_text("another boot")
+    monkeypatch.setattr(helm_operations, name, tmp_path / "other")
+    release = Release([revision(1, "pending-install", HERE)], stateful_set(2))
+
+    release.finish()
+
+    assert release.now_s == HELM_TIMEOUT_S
+
+
 @pytest.mark.parametrize(
     "revisions",
     [

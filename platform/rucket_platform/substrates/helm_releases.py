@@ -113,8 +113,7 @@ class HelmReleases:
         info = _info(plan)
         if info is None:
             return NodeStatus.ABSENT
-        is_healthy = info["status"] == _DEPLOYED and info.get("description") != _LEAVING
-        return NodeStatus.RUNNING if is_healthy else NodeStatus.NOT_READY
+        return NodeStatus.NOT_READY if _status_problem(info) else NodeStatus.RUNNING
 
     def observe(self, plan: ReleasePlan) -> Observation:
         """Compare Helm's record with the plan, and the live objects with Helm's record.
@@ -228,13 +227,18 @@ def _description(chart: str | None) -> str:
     return f"Rucket deployed chart {chart or chart_digest()}"
 
 
+def _status_problem(info: Mapping[str, Any]) -> str:
+    """Explain why Helm's latest revision does not serve clients, or return an empty string."""
+    if info["status"] != _DEPLOYED:
+        return f"Helm reports the status {info['status']}"
+    return "the region refuses clients" if info.get("description") == _LEAVING else ""
+
+
 def _record_problem(plan: ReleasePlan, release: Mapping[str, Any]) -> str:
     """Explain why Helm's latest revision is not the planned one, or return an empty string."""
     info = release["info"]
-    if info["status"] != _DEPLOYED:
-        return f"Helm reports the status {info['status']}"
-    if info.get("description") == _LEAVING:
-        return "the region refuses clients"
+    if problem := _status_problem(info):
+        return problem
     has_other_values = "config" in release and _pruned(release["config"]) != _pruned(plan.values)
     if has_other_values or (plan.chart and info.get("description") != _description(plan.chart)):
         return "the installed revision differs from the last successful `up`"

@@ -51,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     add("--only", choices=names, action="append", help="update only this section. Can be repeated")
     add("--resume", action="store_true", help="skip sections that the page has for this commit")
     add("--quick", action="store_true", help="test the setup, and write the page into --report")
-    parser.add_count("--timeout", 1800, "time limit for each section, in seconds")
+    parser.add_count("--timeout", 3600, "time limit for each section, in seconds")
     parser.add_path("--page", "FILE", f"the page to update (default: {PAGE})")
     parser.set_defaults(page=PAGE, report=Path("dist/performance"))
     parser.set_defaults(run=lambda o: _run(parser, o), **{n: shutil.which(n) for n in PEERS})

@@ -25,6 +25,7 @@ from rucket_platform.provider.monitoring import MonitoringKind
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.substrates.disk_changes import DiskLayout
 from rucket_platform.substrates.helm_releases import volume_policy
+from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
@@ -153,7 +154,7 @@ def erased_data(token: str, state: Properties) -> str | None:
 
     A local node reports its directories itself (`NodeFiles.clean_up`), because it may keep some.
     """
-    if not may_erase(state):
+    if not may_erase(state) or state.get("status") == NodeStatus.ABSENT:
         return None
     match token:
         case HostNodeKind.token if (

@@ -367,9 +367,11 @@ def _create(kind: ResourceKind, inputs: Properties) -> tuple[str, Properties]:
 def _read(
     kind: ResourceKind, resource_id: str, state: Properties, inputs: Properties
 ) -> ReadResult | None:
-    found, layout_of = kind.read(resource_id, state, inputs), _LAYOUTS.get(kind.token)
-    if found is None and state and layout_of and not ownership.has_data_anywhere(layout_of(state)):
+    found = kind.read(resource_id, state, inputs)
+    if found is None and state and kind.token in _LAYOUTS:
         # If the state forgot the region, the next `up` would recreate the region without its data.
+        # If it forgot only the first node, the buckets and users would lose their `deleted_with`
+        # option, and `down` would delete them from the remaining nodes even with `data: keep`.
         return ReadResult({**state, "status": NodeStatus.ABSENT.value}, inputs)
     return found
 

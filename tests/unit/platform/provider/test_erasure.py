@@ -143,6 +143,12 @@ def test_erased_data_is_named(kind, expected):
     assert erased_data(f"rucket:platform:{kind}", STATES[kind]) == expected
 
 
+def test_a_host_without_a_node_is_not_reported_as_erased():
+    state = STATES["HostNode"] | {"status": "absent"}
+
+    assert erased_data("rucket:platform:HostNode", state) is None
+
+
 def test_the_erased_devices_of_a_host_are_named():
     storage = {"devices": [{"path": "/srv/data/blobs"}, {"path": "/mnt/b"}]}
     state = STATES["HostNode"] | {"sections": {"storage": storage}}

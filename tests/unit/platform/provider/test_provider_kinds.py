@@ -410,3 +410,24 @@ def test_a_refresh_remembers_the_last_node_of_a_region(tmp_path: Path) -> None:
     answer = asyncio.run(RucketProvider(substrate).read(request))
 
     assert answer.properties["status"].value == "absent"
+
+
+def test_a_refresh_remembers_a_lost_node_whose_region_still_has_data(tmp_path: Path) -> None:
+    """Without its first node, `down` would delete the region's buckets despite `data: keep`."""
+    (tmp_path / "eu-2/data").mkdir(parents=True)
+    (tmp_path / "eu-2/data/rucket.json").touch()
+    (tmp_path / "eu-2/rucket.toml").write_text(f'[storage]\ndata_dir = "{tmp_path}/eu-2/data"')
+    substrate = FakeSubstrate()
+    substrate.seen = Observation(NodeStatus.ABSENT, ConfigStatus.MISSING, None)
+    gone = state(
+        directory=str(tmp_path / "eu-1"),
+        data_dir=str(tmp_path / "eu-1/data"),
+        sections={"cluster": {"peers": ["eu-1=127.0.0.1:3", "eu-2=127.0.0.1:4"]}},
+    )
+    properties = to_engine(gone, frozenset())
+
+    answer = asyncio.run(
+        RucketProvider(substrate).read(ReadRequest(urn(NODE_TYPE), "id", properties, properties))
+    )
+
+    assert (answer.resource_id, answer.properties["status"].value) == ("id", "absent")

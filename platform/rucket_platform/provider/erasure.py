@@ -6,12 +6,15 @@ passes through `permitted_state`, which withdraws the permissions that the file 
 
 Kubernetes and AWS delete volumes according to a policy that only `up` changes. A deletion there is
 refused until the state and the stack file agree.
+
+A program can also declare the topology in code, and the state then decides alone. The inputs record
+whether the last `up` had a stack file, so that a lost file is not mistaken for such a program.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
@@ -33,6 +36,11 @@ if TYPE_CHECKING:
 
     from rucket_platform.provider.properties import Properties
 
+IN_STACK_FILE: Final = "in_stack_file"
+"""The input that the provider adds if the stack file declared the topology at the last `up`."""
+ERASING_INPUTS: Final = frozenset({"data", "values", "force_destroy"})
+"""The inputs that can permit a deletion to erase data."""
+
 
 @dataclass(frozen=True, slots=True)
 class Consent:
@@ -46,6 +54,7 @@ class Consent:
         has_cloud_volumes: Whether the stack also owns the disks of its hosts.
         kept_releases: The Kubernetes regions whose chart values retain the volumes, even with
             `data: delete`.
+        has_topology: Whether the file has a readable `rucket:topology`.
     """
 
     keeps_data: bool = False
@@ -53,6 +62,7 @@ class Consent:
     has_cloud_volumes: bool = False
     kept_resources: frozenset[str] = frozenset()
     kept_releases: frozenset[str] = frozenset()
+    has_topology: bool = False
 
 
 def read_consent(stack_file: Path | None) -> Consent:
@@ -79,6 +89,7 @@ def read_consent(stack_file: Path | None) -> Consent:
             has_cloud_volumes="rucket:aws" in config,
             kept_resources=_kept_resources(topology),
             kept_releases=_kept_releases(topology),
+            has_topology=True,
         )
     except (yaml.YAMLError, AttributeError, KeyError, TypeError) as error:
         raise ResourceRefused(
@@ -86,6 +97,29 @@ def read_consent(stack_file: Path | None) -> Consent:
             "data may be erased. No data was erased. Correct the file, and repeat the command. "
             f"`{command('preview')}` shows the invalid field."
         ) from error
+
+
+def declares_topology(stack_file: Path | None) -> bool:
+    """Whether a stack file has a topology from which the consent can be read."""
+    try:
+        return read_consent(stack_file).has_topology
+    except ResourceRefused:
+        return False
+
+
+def require_stack_file(values: Properties, consent: Consent) -> None:
+    """Refuse to erase data if the stack file that declared a resource has lost its topology.
+
+    Raises:
+        ResourceRefused: The stack file is missing, or no longer has a readable topology.
+    """
+    if values.get(IN_STACK_FILE) and may_erase(values) and not consent.has_topology:
+        raise ResourceRefused(
+            "the stack was deployed from a stack file, but that file is missing or has no readable "
+            "`rucket:topology`, so Rucket cannot check whether data may be erased. No data was "
+            "erased. Restore the file, and repeat the command. If your program now declares the "
+            f"topology in another way, run `{command('up')}` first."
+        )
 
 
 def _kept_buckets(topology: Any) -> frozenset[str]:

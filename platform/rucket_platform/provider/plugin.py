@@ -23,6 +23,7 @@ from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 
 from rucket_platform.errors import PlatformError
 from rucket_platform.provider.engine import messages
+from rucket_platform.provider.erasure import IN_STACK_FILE
 from rucket_platform.provider.resource_kind import PartialCreateError
 from rucket_platform.provider.schema import VERSION
 
@@ -57,6 +58,14 @@ class PlainErrorServicer(ProviderServicer):
             except PlatformError as error:
                 refusal = str(error)
         return await context.abort(grpc.StatusCode.FAILED_PRECONDITION, refusal)
+
+    async def Delete(self, request: Any, context: Any) -> Any:  # noqa: N802 -- the RPC's name
+        """Delete a resource, and pass `IN_STACK_FILE` along with its state.
+
+        The SDK omits the inputs. Unlike the state, they are recorded even if nothing has changed.
+        """
+        request.properties[IN_STACK_FILE] = IN_STACK_FILE in request.old_inputs
+        return await super().Delete(request, context)
 
     def __getattribute__(self, name: str) -> Any:
         """Wrap the RPC methods that can raise a `PlatformError`."""

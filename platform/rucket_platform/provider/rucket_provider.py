@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
 from pulumi.provider.experimental.provider import (
@@ -47,7 +47,7 @@ from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
-from rucket_platform.provider.engine.operation import current_stack_file
+from rucket_platform.provider.engine.operation import current_stack_file, is_destroying
 from rucket_platform.provider.guards import ownership
 from rucket_platform.provider.guards.change_check import (
     ChangeCheckKind,
@@ -144,6 +144,7 @@ class RucketProvider(Provider):
         self._unclaimed: set[str] = set()
         # The URNs of the resources that disappeared with their region's data.
         self._lost: set[str] = set()
+        self._in_stack_file = cache(_is_in_stack_file)
 
     async def get_schema(self, request: GetSchemaRequest) -> GetSchemaResponse:
         """Return the schema, which commands such as `pulumi import` need."""
@@ -181,6 +182,9 @@ class RucketProvider(Provider):
             await asyncio.to_thread(
                 self._check_safety, request.urn, kind, from_engine(request.old_inputs), inputs
             )
+        stack, _ = _stack_and_project(request.urn)
+        if erasure.ERASING_INPUTS & kind.inputs.keys() and self._in_stack_file(stack):
+            inputs[erasure.IN_STACK_FILE] = True
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
             failures=[CheckFailure(key, reason) for key, reason in errors.items()],
@@ -285,9 +289,11 @@ class RucketProvider(Provider):
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
         if layout_of is not None:
             await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))
-        stack, project = request.urn.removeprefix("urn:pulumi:").split("::")[:2]
+        stack, project = _stack_and_project(request.urn)
         if erasure.may_erase(state):
             consent = erasure.read_consent(current_stack_file(stack))
+            if is_destroying():
+                erasure.require_stack_file(state, consent)
             resource_name = request.urn.rpartition("::")[2]
             state = erasure.permitted_state(kind.token, state, consent, resource_name)
         delete = partial(_delete, kind, request.resource_id, state)
@@ -334,6 +340,14 @@ class RucketProvider(Provider):
             return self._kinds[token]
         except KeyError:
             raise ResourceRefused(f"this provider has no resource type {token}") from None
+
+
+def _stack_and_project(urn: str) -> list[str]:
+    return urn.removeprefix("urn:pulumi:").split("::")[:2]
+
+
+def _is_in_stack_file(stack: str) -> bool:
+    return erasure.declares_topology(current_stack_file(stack))
 
 
 def _key(urn: str, resource_id: str) -> tuple[str, str]:

@@ -23,10 +23,11 @@ from rucket_platform.invocation import (
 )
 from rucket_platform.provider.endpoint import LoadBalancers
 from rucket_platform.provider.engine.login import without_secrets
-from rucket_platform.provider.erasure import permitted_state, read_consent
+from rucket_platform.provider.erasure import permitted_state, read_consent, require_stack_file
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import MonitoringServices
+from rucket_platform.provider.node import NodeKind
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
@@ -200,9 +201,10 @@ class Commands:
     def _check_erasure(self) -> None:
         """Raise the provider's refusal to erase volumes before any resource is removed."""
         consent = read_consent(self._workspace.stack_file)
-        if consent.keeps_data or consent.kept_releases:
+        if consent.keeps_data or consent.kept_releases or not consent.has_topology:
             for entry in self._engine.resources():
-                if entry["type"] in (HelmReleaseKind.token, HostNodeKind.token):
+                if entry["type"] in (HelmReleaseKind.token, HostNodeKind.token, NodeKind.token):
+                    require_stack_file(entry.get("inputs") or {}, consent)
                     permitted_state(entry["type"], entry.get("outputs") or {}, consent)
 
     def status(self) -> int:

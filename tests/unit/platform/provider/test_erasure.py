@@ -2,14 +2,23 @@
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
+from pulumi.provider.experimental.property_value import PropertyValue
+from pulumi.provider.experimental.provider import CheckRequest
+from pulumi.runtime.proto import provider_pb2
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
+from rucket_platform.provider.engine import operation
 from rucket_platform.provider.engine.operation import find_stack_file
 from rucket_platform.provider.erasure import erased_data, permitted_state, read_consent
+from rucket_platform.provider.plugin import PlainErrorServicer
+from rucket_platform.provider.properties import to_engine
+from rucket_platform.provider.rucket_provider import RucketProvider
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.unit.platform.provider.fake_helm import PLAN, helm
+from tests.unit.platform.provider.fake_nodes import NODE_TYPE, FakeSubstrate, inputs, urn
 
 __all__ = ["helm"]  # a fixture
 
@@ -124,6 +133,53 @@ def test_force_destroy_in_one_region_does_not_empty_a_namesake(tmp_path, region,
     )
 
     assert state["force_destroy"] is is_forced
+
+
+async def destroy_node(project, before, after):
+    """Check a node with the stack file `before`, and destroy it with the file `after`."""
+    file, substrate = project / "Pulumi.test.yaml", FakeSubstrate()
+    node = inputs(data="delete", directory=str(project / "eu-1"), data_dir=str(project / "data"))
+    file.write_text(before)
+    request = CheckRequest(urn(NODE_TYPE), {}, to_engine(node, frozenset()), b"")
+    checked = await RucketProvider(substrate).check(request)
+    file.write_text(after or "")
+    if after is None:
+        file.unlink()
+
+    async def abort(_code, message):
+        raise ResourceRefused(message)
+
+    deletion = provider_pb2.DeleteRequest(
+        urn=urn(NODE_TYPE),
+        id=node["directory"],
+        properties=PropertyValue.marshal_map(to_engine(node, frozenset())),
+        old_inputs=PropertyValue.marshal_map(checked.inputs),
+    )
+    servicer = PlainErrorServicer([], "0", RucketProvider(substrate), engine_address="")
+    await servicer.Delete(deletion, SimpleNamespace(abort=abort))
+    return [deletes_data for _, deletes_data in substrate.removed]
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    (tmp_path / "Pulumi.yaml").write_text("name: rucket")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(operation, "_engine_arguments", lambda: ["destroy"])
+    return tmp_path
+
+
+DELETING_FILE = "config: {'rucket:topology': {data: delete}}"
+
+
+@pytest.mark.parametrize("after", [None, "", "config: {'rucket:topolgy': {data: keep}}"])
+async def test_a_lost_stack_file_permits_no_erasure(project, after):
+    with pytest.raises(ResourceRefused, match="deployed from a stack file"):
+        await destroy_node(project, DELETING_FILE, after)
+
+
+@pytest.mark.parametrize(("before", "after"), [(DELETING_FILE, DELETING_FILE), ("", None)])
+async def test_a_node_is_erased_with_its_stack_file_or_if_it_never_had_one(project, before, after):
+    assert await destroy_node(project, before, after) == [True]
 
 
 def test_an_unreadable_topology_permits_no_erasure(permitted):

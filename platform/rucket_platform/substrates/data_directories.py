@@ -87,6 +87,12 @@ def holds_store(path: str) -> bool:
     return content_of(path) == USED and (Path(path) / _IDENTITY).exists()
 
 
+def is_identified(directory: Path) -> bool:
+    """Whether a file shows that a server has used this directory for its data or as a device."""
+    names = (_IDENTITY, _DEVICE_IDENTITY, _MARKER, CLAIM)
+    return any((directory / name).exists() for name in names)
+
+
 def is_device_of(device: Path, data_dir: Path) -> bool:
     """Whether the identity files show that a blob device belongs to a data directory."""
     try:

@@ -231,12 +231,20 @@ class NodeFiles:
         if directory.is_symlink():
             _report_link(directory)
             return
-        for link in data_directories.linked_entries(directory):
-            _report_link(link)
-        had_data = data_directories.content_of(str(directory)) != data_directories.EMPTY
-        data_directories.delete(directory)
+        had_data = data_directories.is_identified(directory)
+        # Another disk may be mounted here, with its own directories named `run` or `state`.
+        if had_data or data_directories.unrelated_file(directory) is None:
+            for link in data_directories.linked_entries(directory):
+                _report_link(link)
+            data_directories.delete(directory)
         if had_data:
             _logger.warning("Erased the data of node %s in %s.", self.directory.name, directory)
+        else:
+            _logger.warning(
+                "Did not erase %s, because it is not mounted or holds no data of node %s.",
+                directory,
+                self.directory.name,
+            )
 
     @contextmanager
     def staged_config(self, text: str) -> Iterator[Path]:

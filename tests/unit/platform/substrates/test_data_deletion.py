@@ -152,3 +152,22 @@ def test_a_missing_data_directory_is_not_reported_as_erased(tmp_path, caplog):
     NodeFiles(tmp_path).clean_up(tmp_path / "unmounted", delete_data=True)
 
     assert "Erased" not in caplog.text
+
+
+def test_another_disk_in_place_of_the_data_directory_is_not_erased(tmp_path, caplog):
+    foreign = {"state/terraform.tfstate", "run/1/results.csv", "wal/000001", "LOCK"}
+    create(tmp_path / "disk", foreign)
+
+    NodeFiles(tmp_path).clean_up(tmp_path / "disk", delete_data=True)
+
+    assert files_in(tmp_path / "disk") == foreign
+    assert f"Did not erase {tmp_path / 'disk'}" in caplog.text
+
+
+def test_status_files_below_an_unmounted_disk_are_not_reported_as_data(tmp_path, caplog):
+    create(tmp_path / "disk", ["run/jobs", "state/clock.json"])
+
+    NodeFiles(tmp_path).clean_up(tmp_path / "disk", delete_data=True)
+
+    assert not (tmp_path / "disk").exists()
+    assert "Erased" not in caplog.text

@@ -187,6 +187,7 @@ def erased_data(token: str, state: Properties) -> str | None:
     """Describe the data that the deletion of a resource has erased, if there was any.
 
     A local node reports its directories itself (`NodeFiles.clean_up`), because it may keep some.
+    The same applies to the volumes of a Helm release (`ReleaseVolumes`).
     """
     if not may_erase(state) or state.get("status") == NodeStatus.ABSENT:
         return None
@@ -197,8 +198,6 @@ def erased_data(token: str, state: Properties) -> str | None:
             layout = DiskLayout.from_settings(state["data_dir"], state.get("sections") or {})
             directories = ", ".join(layout.directories)
             return f"the data of node {state['node']} in {directories} on host {host}"
-        case HelmReleaseKind.token:
-            return f"the volumes of region {state['region']} in namespace {state['namespace']}"
         case MonitoringKind.token:
             return "the stored metrics of Prometheus"
         case BucketKind.token:

@@ -16,6 +16,7 @@ from rucket_platform.errors import SubstrateError
 from rucket_platform.resources import resource
 from rucket_platform.substrates.helm_objects import compare_objects, restore_settings
 from rucket_platform.substrates.helm_operations import finish_operation, run_label
+from rucket_platform.substrates.helm_volumes import ReleaseVolumes
 from rucket_platform.substrates.pods import Pods, is_ready, problem_of
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.tools.helm import ensure_helm
@@ -183,10 +184,11 @@ class HelmReleases:
         """Uninstall the release. The chart's values determine whether the volumes are kept.
 
         Raises:
-            SubstrateError: Helm failed, or would erase volumes that the plan keeps.
+            SubstrateError: Helm failed, or the volumes that the plan keeps would be lost.
         """
+        keeps_volumes = volume_policy(plan.values) != "Delete"
         # An upgrade that failed, or that bypassed Pulumi, may have changed the installed policy.
-        if volume_policy(plan.values) != "Delete" and volume_policy(_values(plan)) == "Delete":
+        if keeps_volumes and volume_policy(_values(plan)) == "Delete":
             raise SubstrateError(
                 f"{plan.pods.title}: the last successful `up` kept the data, but the installed "
                 "release has `persistence.whenDeleted: Delete`, so its volumes would be erased. No "
@@ -194,10 +196,15 @@ class HelmReleases:
                 "that retains the volumes, and repeat this command. To erase the data, run `helm "
                 "uninstall`."
             )
+        volumes = ReleaseVolumes(plan.pods, plan.values)
+        if keeps_volumes:
+            volumes.protect()
         options = ("--ignore-not-found", "--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         result = _helm(plan, "uninstall", plan.name, *options, timeout_s=plan.timeout_s * 2)
         if result.returncode != 0:
             raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
+        if not keeps_volumes:
+            volumes.report_erasure()
 
 
 def volume_policy(values: Mapping[str, Any] | None) -> str | None:

@@ -81,6 +81,7 @@ def test_chart_values_that_retain_the_volumes_outweigh_data_delete(permitted):
 
 
 def uninstall(helm, recorded, response):
+    (helm / "kubectl_answer").touch()
     (helm / "answer").write_text(f'if [ "$1" = get ]; then {response}; fi')
     HelmReleases().remove(replace(PLAN, values={"persistence": {"whenDeleted": recorded}}))
 
@@ -191,7 +192,6 @@ def test_an_unreadable_topology_permits_no_erasure(permitted):
     ("kind", "expected"),
     [
         ("HostNode", "the data of node eu-1 in /srv/data on host rack-1"),
-        ("HelmRelease", "the volumes of region eu in namespace storage"),
         ("Bucket", "all objects in bucket photos"),
     ],
 )

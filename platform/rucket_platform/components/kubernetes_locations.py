@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.provider.guards.region_layout import volume_values
@@ -28,13 +29,18 @@ def kubernetes_locations(topology: Topology) -> dict[str, dict[str, Any]]:
     }
 
 
-def chart_secret(region: Region) -> dict[str, str | None]:
+def chart_secret(region: Region) -> dict[str, Any]:
     """Return the location of the Secret in which the chart keeps a region's credentials."""
     pods = region.kubernetes
     assert pods is not None
+    auth = pods.values.get("auth")
+    has_given_secret = isinstance(auth, Mapping) and bool(
+        auth.get("existingSecret") or auth.get("clusterSecret")
+    )
     return {
         "release": region.name,
         "namespace": pods.namespace,
         "context": pods.context,
         "secret": volume_values(region.name, pods.values)["name"],
+        "has_given_secret": has_given_secret,
     }

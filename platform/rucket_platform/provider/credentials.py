@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_removal import is_declared_lost
+from rucket_platform.provider.region_removal import LOST_REGIONS, is_declared_lost
 from rucket_platform.provider.replication_shutdown import REGIONS
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import NodeFiles, write_private
@@ -49,6 +49,7 @@ class CredentialsKind:
 
     Args:
         read_chart_secret: Returns the credentials in the Secret that `chart_secret` locates.
+        has_kept_volumes: Returns whether an earlier deployment has left its volumes there.
     """
 
     token = "rucket:platform:Credentials"
@@ -70,9 +71,11 @@ class CredentialsKind:
     desired: Mapping[str, object] = {"stored": True}
 
     def __init__(
-        self, read_chart_secret: Callable[[Properties], dict[str, str]] = lambda _: {}
+        self,
+        read_chart_secret: Callable[[Properties], dict[str, str]] = lambda _: {},
+        has_kept_volumes: Callable[[Properties], bool] = lambda _: False,
     ) -> None:
-        self._read_chart_secret = read_chart_secret
+        self._read_chart_secret, self._has_kept_volumes = read_chart_secret, has_kept_volumes
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Require the access key ID and the secret to be given together."""
@@ -107,10 +110,15 @@ class CredentialsKind:
         """Use the given credentials, or credentials retained from an earlier deployment.
 
         If there are none, generate a new key pair.
+
+        Raises:
+            ResourceRefused: A cluster's volumes were kept in Kubernetes, but its secret was not.
         """
         # Volumes that another checkout kept cannot be read with a new cluster secret.
         location = inputs.get("chart_secret")
         kept = self._read_chart_secret(location) if location else {}
+        if location and inputs.get("members") and not location.get("has_given_secret"):
+            self._require_cluster_secret(location, _merged_state(kept, _directory(inputs)))
         resource_id = "kubernetes" if inputs.get("in_kubernetes") else inputs["directory"]
         return resource_id, self._ensure(kept, inputs)
 
@@ -138,6 +146,18 @@ class CredentialsKind:
         del resource_id
         if state["data"] == DataRemoval.DELETE:
             _remove_file(_directory(state))
+
+    def _require_cluster_secret(self, location: Properties, known: Properties) -> None:
+        # A generated secret would enter the state, and `up` would then overwrite a restored Secret.
+        if "cluster_secret" not in known and self._has_kept_volumes(location):
+            raise ResourceRefused(
+                f"region {location['release']} has kept volumes in namespace "
+                f"{location['namespace']}, but Secret {location['secret']} is missing or has no "
+                "cluster_secret. The pods cannot open their data with a new secret. Restore the "
+                "Secret, and run `up` again. If the volumes belong to a single server, set "
+                "`replicas: 1`. To discard the data, delete the volume claims, and run `up` with "
+                f"{LOST_REGIONS}={location['release']} in the environment."
+            )
 
     def _ensure(self, state: Properties, inputs: Properties) -> Properties:
         directory = _directory(inputs)

@@ -59,7 +59,7 @@ from rucket_platform.provider.guards.identity import IdentityKind
 from rucket_platform.provider.guards.key_backup import KeyBackupKind, SavedKeys
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
-from rucket_platform.provider.guards.sites import credentials_in_kubernetes
+from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
@@ -409,7 +409,7 @@ def _kinds(
     managed_key_ids: set[str] = set()
     return (
         nodes,
-        CredentialsKind(credentials_in_kubernetes),
+        CredentialsKind(credentials_in_kubernetes, has_kept_volumes),
         CertificatesKind(),
         ReplicationKind(nodes, releases, credentials_in_kubernetes),
         EndpointKind(LoadBalancers()),

@@ -244,3 +244,10 @@ def credentials_in_kubernetes(location: Mapping[str, Any]) -> dict[str, str]:
         "region_secret": "geo_secret",
     }
     return {name: data[key].decode() for key, name in names.items() if key in data}
+
+
+def has_kept_volumes(location: Mapping[str, Any]) -> bool:
+    """Whether an earlier deployment has left volumes with data next to the chart's Secret."""
+    pods = Pods(location["release"], location["namespace"], location.get("context"))
+    found = KubernetesSite(pods, full_name=location["secret"]).inspect()
+    return found["has_data"] and any(claim["expects_data"] for claim in found["claims"])

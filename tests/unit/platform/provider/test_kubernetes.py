@@ -158,6 +158,18 @@ def test_up_after_down_recovers_the_secrets_from_kubernetes(file: str) -> None:
     assert recovered.items() <= KEPT.items()
 
 
+def test_kept_volumes_never_get_a_new_cluster_secret() -> None:
+    _, common, in_kubernetes = SECRET_KINDS["credentials.json"]
+    kind, inputs = CredentialsKind(lambda _: {}, lambda _: True), common | in_kubernetes
+
+    with pytest.raises(ResourceRefused, match="Secret eu is missing or has no cluster_secret"):
+        kind.create(inputs)
+
+    kind.create(inputs | {"members": None})
+    kind.create(inputs | {"chart_secret": LOCATION | {"has_given_secret": True}})
+    CredentialsKind(lambda _: {}, lambda _: False).create(inputs)
+
+
 @pytest.mark.parametrize("file", SECRET_KINDS)
 def test_the_secrets_file_of_an_earlier_release_is_removed_in_place(
     file: str, tmp_path: Path

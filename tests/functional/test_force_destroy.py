@@ -90,4 +90,5 @@ def test_what_nobody_may_delete_is_named(
     assert f"bucket {bucket}: cannot delete 1 version" in str(refused.value)
     assert repr(key) in str(refused.value)
     assert "legal hold" in str(refused.value)
+    assert "Any other versions were deleted" in str(refused.value)
     assert not buckets.exists(bucket)

@@ -85,7 +85,7 @@ def _require_success(client: S3Client, bucket: str, failures: list[_DeleteFailur
         protection = _describe_lock(client, bucket, first.version) or first.reason
         raise ResourceRefused(
             f"bucket {bucket}: cannot delete {count}. The first error was for key "
-            f"{first.version['Key']!r}: {protection}"
+            f"{first.version['Key']!r}: {protection.rstrip('.')}. Any other versions were deleted."
         )
 
 

@@ -171,7 +171,7 @@ class Bucket(Section):
     force_destroy: Flag = False
     """Allow the bucket to be deleted while it contains objects. This includes versions, unfinished
     uploads and objects under governance-mode retention. A legal hold or compliance-mode retention
-    prevents the deletion."""
+    prevents the deletion of the bucket, but its other objects are still erased."""
     public_access_block: Document | None = None
     """The `PublicAccessBlockConfiguration` document of the S3 API."""
     ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"] | None = None

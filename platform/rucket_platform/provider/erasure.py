@@ -173,11 +173,13 @@ def permitted_state(
     if token == HelmReleaseKind.token or (
         token == HostNodeKind.token and consent.has_cloud_volumes
     ):
+        is_release = token == HelmReleaseKind.token
         raise ResourceRefused(
             f"the stack file keeps the data, but region {state['region']} was deployed with `data: "
-            "delete`, so its volumes would be erased. No data was erased. To keep the data, run "
-            f"`{command('up')}` with the region in the stack file, and then repeat this command. "
-            "To erase the data, set `data: delete`"
+            "delete`, so its volumes would be erased. No data was erased. To keep the data, "
+            + ("remove any chart value `persistence.whenDeleted: Delete`, " if is_release else "")
+            + f"run `{command('up')}` with the region in the stack file, and then repeat this "
+            "command. To erase the data, set `data: delete`"
             + (" and remove `persistence.whenDeleted` from the region." if is_retained else ".")
         )
     return {**state, "data": DataRemoval.KEEP.value}

@@ -80,6 +80,14 @@ def test_chart_values_that_retain_the_volumes_outweigh_data_delete(permitted):
         permitted("HelmRelease", retaining("eu"))
 
 
+def test_the_refusal_names_a_chart_value_that_deletes_the_volumes(permitted):
+    values = {"persistence": {"whenDeleted": "Delete"}}
+    topology = {"data": "keep", "regions": [{"name": "eu", "kubernetes": {"values": values}}]}
+
+    with pytest.raises(ResourceRefused, match=r"remove any chart value `persistence\.whenDeleted"):
+        permitted("HelmRelease", topology)
+
+
 def uninstall(helm, recorded, response):
     (helm / "kubectl_answer").touch()
     (helm / "answer").write_text(f'if [ "$1" = get ]; then {response}; fi')

@@ -286,7 +286,9 @@ def test_a_node_that_is_lost_with_its_disks_is_replaced(
         timeout_s=WAIT_S_MAX,
         description="the pod to be recreated",
     )
-    shell.type("kubectl -n storage delete pvc/data-store-rucket-1 pod/store-rucket-1 --force")
+    shell.type(
+        "kubectl -n storage delete pvc/data-store-rucket-1 pod/store-rucket-1 --force --wait=false"
+    )
 
     _await_rollout(shell)
     store.check("store-rucket-1", bodies)

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from rucket.model.errors import OperatingError
 from rucket.model.replica_messages import MalformedMessageError
-from rucket.net.cluster.link_client import PeerLink
+from rucket.net.cluster.link_client import UPLOAD_WINDOW_BYTES, PeerLink
 from rucket.ports.replicas import never_skip
 from rucket.wire.internode.link_server import ServedLink
 from tests.simulator.errors import ProcessKilled, SimulationError
@@ -180,7 +180,7 @@ class InlineLink(LinkWorld):
         """Returns whether the peer has confirmed the blob."""
         results = []
         upload = self.link.send(blob_id, size_bytes, results.append, never_skip, "")
-        for chunk in chunks:
+        for chunk in _within_upload_window(chunks):
             upload.write_parts(chunk)
             self._transfer()
         upload.finish()
@@ -201,3 +201,14 @@ class InlineLink(LinkWorld):
         self.assert_nothing_is_held()
         (result,) = results
         return result
+
+
+def _within_upload_window(chunks):
+    """Splits the chunks whose writer would wait for a confirmation, which no thread could send."""
+    step_bytes = UPLOAD_WINDOW_BYTES // 2
+    for chunk in chunks:
+        if sum(map(len, chunk)) <= UPLOAD_WINDOW_BYTES:
+            yield chunk
+        else:
+            data = b"".join(chunk)
+            yield from ([data[at : at + step_bytes]] for at in range(0, len(data), step_bytes))

@@ -156,6 +156,17 @@ class Cluster:
         volume = _volume(node, name, storage_class, size_bytes)
         self.kubectl("create", "-f", "-", text=json.dumps(volume))
 
+    def remove_unused_volumes(self) -> None:
+        """Remove the volumes that have no claim. Even an empty disk occupies 64 MiB of memory."""
+        volumes = json.loads(self.kubectl("get", "pv", "-o", "json"))["items"]
+        unused = [one["metadata"]["name"] for one in volumes if one["status"]["phase"] != "Bound"]
+        if unused:
+            self.kubectl("delete", "pv", *unused, "--wait=false")
+        for node in self.nodes:
+            for disk in list((node.directory / "disks").glob("*.img")):
+                if disk.stem in unused:
+                    node.remove_disk(disk.stem)
+
     def publish_names(self, *records: str) -> None:
         """Replace the records of the DNS zone `test`, which pods can resolve."""
         header = ("$TTL 1", f"@ SOA ns admin {next(self._zone_serials)} 60 60 60 1")

@@ -23,9 +23,15 @@ _IMAGE: Final = os.environ.get("IMAGE", "")
 _VALUES: Final = os.environ.get("VALUES", "")
 
 
+@pytest.fixture(scope="module")
+def cluster(_started_cluster: Cluster) -> Iterator[Cluster]:
+    """The local Kubernetes. The disks of all test files together would not fit in memory."""
+    yield _started_cluster
+    _started_cluster.remove_unused_volumes()
+
+
 @pytest.fixture(scope="session")
-def cluster() -> Iterator[Cluster]:
-    """The local Kubernetes."""
+def _started_cluster() -> Iterator[Cluster]:
     if PLACE not in os.environ:
         pytest.skip("takes a local Kubernetes: `make kubernetes-test` without IMAGE")
     made = Cluster(Path(os.environ[PLACE]))

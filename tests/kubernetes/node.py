@@ -163,6 +163,14 @@ class Node:
         self.run("mount", "-o", "loop", disk, place)
         return place
 
+    def remove_disk(self, name: str) -> None:
+        """Unmount a disk, and free its memory."""
+        place = self.directory / "disks" / name
+        if self.is_on:
+            self.run("umount", "--lazy", place)
+        place.with_suffix(".img").unlink()
+        place.rmdir()
+
     def enlarge_disk(self, name: str, size_bytes: int) -> None:
         """Do what the driver of a storage class does when a claim grows."""
         place = self.directory / "disks" / name

@@ -165,7 +165,8 @@ def list_nodes(
         typer.echo(
             f"node {name} is configured with the placement {choice}, but the cluster uses "
             f"{placement['agreed'] or 'its previous placement'}. Changes to cluster.copies and "
-            "cluster.placement take effect only after you apply them to all nodes",
+            "cluster.placement take effect only after you apply them to all nodes"
+            + ("" if placement["agreed"] else ". Start any node that has not reported its setting"),
             err=True,
         )
 

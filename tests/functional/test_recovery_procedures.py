@@ -68,6 +68,10 @@ def _start_cluster(directory, stack, names=_NODES):
     cluster.await_stored(names[0], "photos", "cat.jpg")
     for server in cluster.servers.values():
         assert _cat(server) == _CAT
+    wait_until(
+        lambda: cluster.request(names[0], "list-nodes")["placement"]["agreed"],
+        "all nodes have reported their placement",
+    )
     return cluster
 
 

@@ -316,7 +316,7 @@ def test_a_rule_whose_removal_was_lost_expires_nothing_without_the_witness(
     def has_lifecycle_run():
         nodes = json.loads(job_command(others[0], "list", "-f", "json"))["nodes"]
         jobs = (job for each in nodes.values() for job in each or () if job["name"] == "lifecycle")
-        return any(job["done_count"] or "is current: one" in job["last_error"] for job in jobs)
+        return any(job["done_count"] or "is current: one" in str(job["holds"]) for job in jobs)
 
     with running(cluster) as s3:
         write(s3, "kept")

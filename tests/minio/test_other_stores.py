@@ -23,7 +23,7 @@ GARAGE = {
     ("store", "program", "product", "defects"),
     [
         ("minio", "minio", "MinIO 2025", {Capability.IF_MATCH: Support.WRONG}),
-        ("garage", "garage", "unknown product", GARAGE),
+        ("garage", "garage", "Garage", GARAGE),
         ("seaweedfs", "weed", "SeaweedFS", {}),
     ],
 )

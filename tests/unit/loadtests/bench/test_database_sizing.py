@@ -37,7 +37,7 @@ def test_the_counts_come_from_real_servers(tmp_path):
     options = "--nodes=3 --requests=100 --objects=200 --idle-seconds=5"
     assert main([*options.split(), f"--report={tmp_path}"]) == 0
 
-    report = json.loads((tmp_path / "database_sizing.json").read_text())
+    report = json.loads((tmp_path / "sizing.json").read_text())
     size, _, statements, traffic = ({it[0]: it[1] for it in t["rows"]} for t in report["published"])
     assert size["inline"] > 1
     assert statements["PUT, inline"] > statements["GET, inline"] > 0

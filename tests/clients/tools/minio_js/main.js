@@ -112,4 +112,5 @@ for (const [name, step] of Object.entries(steps)) {
     results[name] = `error: ${error.code ?? error.message}`;
   }
 }
-console.log(JSON.stringify(results));
+// The SDK leaves some responses unread, so Node.js would wait until the server closes their connections.
+process.stdout.write(JSON.stringify(results), () => process.exit(0));

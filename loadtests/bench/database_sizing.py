@@ -86,15 +86,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _measure(options: argparse.Namespace, folder: Path) -> Result:
-    postgres, counts, footprints = options.postgres or find_postgres(), {}, {}
-    for node_count in sorted(set(options.nodes)):
+    postgres, counts = options.postgres or find_postgres(), {}
+
+    def new_cluster(node_count: int) -> RucketOnPostgres:
         log(f"starting {node_count} nodes")
-        with RucketOnPostgres(
-            folder, node_count, postgres, settings=_SETTINGS, relay_delay_s=0.0
-        ) as cluster:
+        return RucketOnPostgres(folder, node_count, postgres, settings=_SETTINGS, relay_delay_s=0.0)
+
+    for node_count in sorted(set(options.nodes)):
+        with new_cluster(node_count) as cluster:
             counts[node_count] = _count(cluster, options.requests, options.idle_seconds)
-            if node_count == min(options.nodes):
-                footprints = {it: _footprint(cluster, it, options.objects) for it in _KINDS}
+    # In a used database, new rows would fill the space of deleted rows and seem smaller.
+    with new_cluster(min(options.nodes)) as cluster:
+        footprints = {it: _footprint(cluster, it, options.objects) for it in _KINDS}
     return sizing_result(counts, footprints)
 
 

@@ -59,6 +59,7 @@ _DATA_ENTRIES = (
 )
 # A server whose data directory is removed writes these files again in its last seconds.
 _STATUS_FILES = (
+    "reserve",
     *("run/jobs", "run/repair", "run/absent", "run/peers", "run/peer-space"),
     *("run/devices/*.failed", "run/devices/*.lost", "run/devices/registry.lock"),
     *("run/leases/gateway-*", "run/metrics/status.json", "run/metrics/monitor.json"),

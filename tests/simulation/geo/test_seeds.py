@@ -27,6 +27,10 @@ def test_regions_agree_and_lose_nothing(seed: int) -> None:
     run_seed(seed)
 
 
+def test_settings_of_a_bucket_that_another_region_has_replaced_need_not_arrive():
+    run_seed(415035083)
+
+
 def test_the_same_seed_takes_the_same_steps() -> None:
     """So a failure can be looked at again."""
     assert run_seed(8) == run_seed(8)

@@ -188,6 +188,8 @@ class RegionWitness(EventWitness):
                 stone = find_tombstone(there, change.bucket_name, change.key, removal[0])
                 return stone is not None and stone.hlc >= hlc
             case BucketChange():
+                if _is_deleted_elsewhere(here, there, change.name):
+                    return True  # The settings of a deleted bucket are dropped on arrival.
                 ours, theirs = _stamps(here, change.name), _stamps(there, change.name)
                 return self._clashes(change.name, other) or all(
                     theirs.get(what, 0) >= changed_hlc
@@ -234,6 +236,14 @@ class RegionWitness(EventWitness):
             for attribute, changed_hlc in _changed(metadata).items()
             if changed_hlc == change.changed_hlc
         )
+
+
+def _is_deleted_elsewhere(here: Snapshot, there: Snapshot, bucket_name: str) -> bool:
+    """Whether the other region has deleted the bucket since its creation in this region."""
+    ours, theirs = bucket_state(here, bucket_name), bucket_state(there, bucket_name)
+    if ours is None or ours.bucket is None or theirs is None:
+        return False
+    return ours.hlc <= theirs.removed.get(ours.bucket.owner_id, 0)
 
 
 def _stamps(rows: Snapshot, bucket_name: str) -> dict[str, int]:

@@ -241,9 +241,9 @@ class NodeFiles:
             _logger.warning("Erased the data of node %s in %s.", self.directory.name, directory)
         else:
             _logger.warning(
-                "Did not erase %s, because it is not mounted or holds no data of node %s.",
-                directory,
+                "Found no data of node %s in %s. If its disk is not mounted, the data remains.",
                 self.directory.name,
+                directory,
             )
 
     @contextmanager

@@ -161,7 +161,7 @@ def test_another_disk_in_place_of_the_data_directory_is_not_erased(tmp_path, cap
     NodeFiles(tmp_path).clean_up(tmp_path / "disk", delete_data=True)
 
     assert files_in(tmp_path / "disk") == foreign
-    assert f"Did not erase {tmp_path / 'disk'}" in caplog.text
+    assert f"Found no data of node {tmp_path.name} in {tmp_path / 'disk'}" in caplog.text
 
 
 def test_status_files_below_an_unmounted_disk_are_not_reported_as_data(tmp_path, caplog):

@@ -11,13 +11,14 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.region_messages import PROTOCOL_VERSION
+from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.service.geo.stream_notes import SENT_KEY, TARGETS_KEY
 from rucket.service.geo.watermarks import replicated_to_targets
 from rucket.service.region_support import LACKS_IAM_KEY
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.state.commands import StreamNote
 from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.rules.stream_rules import stream_note
+from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
@@ -53,6 +54,9 @@ class Handshakes:
     async def perform(self) -> RegionHandshake:
         """Performs the handshake and validates the identity and state of the other region."""
         local_name, name = self._ports.gateway.settings.region, self._ports.other.name
+        # A position that arrives during the handshake could conceal that this region has lost data.
+        with self._ports.gateway.index.snapshot() as snapshot:
+            received = stream_position(snapshot, RECEIVED_PREFIX + name)
         handshake = await self._ports.tasks.run_blocking(self._ports.other.handshake, local_name)
         if handshake.protocol_version != PROTOCOL_VERSION:
             raise RegionRejectedError(
@@ -78,7 +82,9 @@ class Handshakes:
         # Smaller differences are round-trip noise.
         if abs(ahead_ms - self.ahead_ms) > _CLOCK_SKEW_NOISE_MS:
             self.ahead_ms = ahead_ms
-        await self._record_sent(handshake.told)
+        # The report is too optimistic until the other region notices a restore of this region.
+        if received is not None and received.hlc >= handshake.told.get(local_name, math.inf):
+            await self._record_sent(handshake.told)
         await self._record_iam_support()
         await self._record_target_progress()
         return handshake
@@ -111,7 +117,7 @@ class Handshakes:
 
         See `rucket.service.geo.watermarks`.
         """
-        if not sent_hlcs or len(sent_hlcs) < len(self._ports.gateway.settings.other_regions):
+        if len(sent_hlcs) < len(self._ports.gateway.settings.other_regions):
             return
         sent_ms = physical_ms_of(min(sent_hlcs.values()))
         if sent_ms - self._sent_ms > _SENT_NOTE_INTERVAL_MS:

@@ -72,3 +72,8 @@ def test_a_planted_bug_is_found(name, monkeypatch):
         return False
 
     assert any(finds(seed) for seed in _SEEDS_FOR_BUGS)
+
+
+@pytest.mark.slow
+def test_a_restored_region_accepts_the_versions_that_were_in_transit():
+    assert run_seed(415035052, Plan.of(415035052, Metadata.DATABASE)).pairs

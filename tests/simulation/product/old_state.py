@@ -39,9 +39,14 @@ class DiskSnapshot:
 
 
 class Backup:
-    """A scheduled backup of a region."""
+    """A scheduled backup of a region.
 
-    def __init__(self, deployment, backup):
+    Args:
+        use: replaces the random clients of the restored region before it rejoins.
+    """
+
+    def __init__(self, deployment, backup, use=None):
+        self._use = use
         self._deployment = deployment
         self._backup = backup
 
@@ -53,7 +58,9 @@ class Backup:
         region.start()
         await procedures.restore(deployment, region, destroyed.outside.backups, self._backup)
         region.contents.inherit(region.index_file)
-        if deployment.random.random() < 0.5:
+        if self._use:
+            await self._use(region)
+        elif deployment.random.random() < 0.5:
             await deployment.gather(deployment.workload.clients(1.0, region))
         region.others, region.has_geo = destroyed.others, True
         await region.reconfigure({})
@@ -67,9 +74,9 @@ async def take_snapshot(deployment, region):
     return DiskSnapshot(deployment, region)
 
 
-async def take_backup(deployment, region):
+async def take_backup(deployment, region, use=None):
     """Returns a `Backup`."""
-    return Backup(deployment, await procedures.scheduled_backup(deployment, region, 1))
+    return Backup(deployment, await procedures.scheduled_backup(deployment, region, 1), use)
 
 
 async def replace_region(deployment, region, old_state):

@@ -447,6 +447,20 @@ async def old_backup_returns(deployment, workload):
     await _return_after_the_purge(deployment, workload, old_state.take_backup)
 
 
+@_scenario((1, 1), Feature.MOVES)
+async def move_before_a_restored_region_rejoins(deployment, workload):
+    home, old = deployment.regions.values()
+    (path,) = await _fill(workload, home, PLAIN, 1)
+    await until_converged(deployment)
+
+    async def move(restored):
+        assert await workload.move(restored, path, f"/{ARCHIVE}/moved")
+
+    await old_state.replace_region(
+        deployment, old, await old_state.take_backup(deployment, old, move)
+    )
+
+
 @_scenario((1, 1), Feature.OBJECT_LOCK)
 async def kept_version_once_lost_a_conflict(deployment, workload):
     home, old = deployment.regions.values()

@@ -23,6 +23,7 @@ from rucket.model.records import Move, VersionName
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import decide
 from rucket.service.geo.global_moves import prepare_global_move
+from rucket.service.geo.rejoining import records_changes
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.copying import CopyPlan, copy_object
@@ -178,7 +179,8 @@ class _Transfer:
             )
         check_keeps_null_version(snapshot, bucket, self._key)
         moved_from = None
-        is_replicated = bool(self._context.settings.other_regions)
+        # A region that runs without `[geo]` replicates the move when it rejoins.
+        is_replicated = bool(self._context.settings.other_regions) or records_changes(snapshot)
         if self._is_move and is_replicated and cluster_version(snapshot) >= MOVES_VERSION:
             location = source_bucket.name, self._read.source.key
             moved_from = former_name(*location, name_of(source), bucket.name)

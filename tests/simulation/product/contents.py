@@ -90,6 +90,7 @@ class Contents:
         locks: the retention and the legal hold of each version in `versions`.
         added, removed: the versions that have ever entered and left `versions`.
         inherited: the versions with which the region has returned from a snapshot or a backup.
+        inherited_position: the end of the log in that snapshot.
         is_restored: whether the region was restored from a backup.
         expired_alone: the versions that lifecycle rules removed before the region rejoined.
         past_blobs: the IDs of all blobs that the region has ever referenced.
@@ -105,7 +106,7 @@ class Contents:
         self.is_restored, self.expired_alone = False, set()
         self.past_blobs = set()
         self.removed_buckets = set()
-        self.position = 0
+        self.position = self.inherited_position = 0
         self.is_lost = self.has_transitioned = False
         self.snapshot = self.inherited_snapshot = None
         self._observer = observer
@@ -131,6 +132,8 @@ class Contents:
         def on_commit():
             notify_others()
             self._update(index_file.tables)
+            if 0 < self.position <= self.inherited_position:
+                self.inherit(index_file)
 
         index_file.on_commit = on_commit
 
@@ -141,7 +144,7 @@ class Contents:
     def inherit(self, index_file):
         """Records the old state with which the region returns."""
         self._update(index_file.tables)
-        self.inherited = set(self.versions)
+        self.inherited |= self.versions
         tables = {table: rows.copy() for table, rows in index_file.tables.items()}
         self.inherited_snapshot = SimulatedSnapshot(tables, self._observer)
 

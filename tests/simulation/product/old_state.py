@@ -34,6 +34,14 @@ class DiskSnapshot:
         server.witness = self._witness
         server.window.may_be_lost = region.lost_blobs = self._lost_blobs
         region.contents.inherit(server.machine.index_file)
+
+        def inherit_log(last_sequence_number):
+            """The snapshot's log may end with records that its index has not applied."""
+            del server.witness.log_was_opened
+            server.witness.log_was_opened(last_sequence_number)
+            region.contents.inherited_position = last_sequence_number
+
+        server.witness.log_was_opened = inherit_log
         region.start(has_data=True)
         return region
 

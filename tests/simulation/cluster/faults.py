@@ -44,7 +44,7 @@ def block(cluster: Cluster, source: str, target: str) -> None:
 def lose_device(cluster: Cluster, node: Node, directory: str) -> None:
     """Permanently removes one blob device from a running node."""
     node.device_faults[directory] = Fault.GONE
-    cluster.checker.inventories[node.name].lose(f"{directory}/")
+    cluster.checker.inventories[node.name].lose_in_use(f"{directory}/")
 
 
 def duplicate_fragment(cluster: Cluster, blob_id: BlobId, source: str, target: str) -> None:

@@ -81,6 +81,7 @@ class Inventory:
         self._listener = listener
         self._by_path: dict[str, dict[BlobId, Copy]] = {}
         self._lost_prefixes: tuple[str, ...] = ()
+        self._destroyed_by_prefix: dict[str, set[BlobId]] = {}
         self._acknowledged: set[BlobId] = set()
         device.on_change = self._file_changed
         device.on_power_cut = self._power_was_cut
@@ -107,6 +108,12 @@ class Inventory:
         self._lost_prefixes += (prefix,)
         self.rescan()
 
+    def lose_in_use(self, prefix: str) -> None:
+        """Like `lose`, for a device whose open files still accept writes, which are lost too."""
+        paths = (path for path in self._by_path if path.startswith(prefix))
+        self._destroyed_by_prefix[prefix] = {each for path in paths for each in self._by_path[path]}
+        self.lose(prefix)
+
     def rescan(self) -> None:
         """Reads all files again after a fault, and attributes every loss to that fault."""
         for path in sorted({*self._by_path, *self._device.names.all()}):
@@ -115,7 +122,15 @@ class Inventory:
                 if after.get(blob_id) != copy:
                     self._listener.destroyed(blob_id)
 
+    def _count_late_writes(self, path: str) -> None:
+        for prefix, destroyed in self._destroyed_by_prefix.items():
+            if path.startswith(prefix):
+                for blob_id in self._read(path, self._device.names.find(path)).keys() - destroyed:
+                    destroyed.add(blob_id)
+                    self._listener.destroyed(blob_id)
+
     def _file_changed(self, path: str) -> None:
+        self._count_late_writes(path)
         before, after = self._update(path)
         is_overwritten = bool(before and _BLOB_FILE.fullmatch(path) and self._find(path))
         for blob_id, copy in before.items():
@@ -140,7 +155,7 @@ class Inventory:
 
     def _update(self, path: str) -> tuple[dict[BlobId, Copy], dict[BlobId, Copy]]:
         """Reads one file. Returns the copies that it held before and the copies it holds now."""
-        before, after = self._by_path.pop(path, {}), self._read(path)
+        before, after = self._by_path.pop(path, {}), self._read(path, self._find(path))
         for blob_id in before:
             del self.copies[blob_id][path]
             if not self.copies[blob_id]:
@@ -155,8 +170,7 @@ class Inventory:
     def _find(self, path: str) -> Inode | None:
         return None if path.startswith(self._lost_prefixes) else self._device.names.find(path)
 
-    def _read(self, path: str) -> dict[BlobId, Copy]:
-        inode = self._find(path)
+    def _read(self, path: str, inode: Inode | None) -> dict[BlobId, Copy]:
         if inode is None:
             return {}
         if match := _BLOB_FILE.fullmatch(path):

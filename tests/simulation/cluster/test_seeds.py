@@ -37,6 +37,11 @@ def test_a_cluster_passes_a_directed_scenario(scenario: str) -> None:
     run_seed(0, scenario)
 
 
+@pytest.mark.slow
+def test_a_write_to_an_open_file_of_a_lost_device_counts_as_destroyed():
+    run_seed(415035071)
+
+
 def test_the_same_seed_takes_the_same_steps() -> None:
     """A failure can therefore be replayed."""
     assert run_seed(1) == run_seed(1)

@@ -225,7 +225,21 @@ class Model:
             self._check_expiration_markers(region, path)
         for bucket in sorted(region.buckets):
             if bucket in region.removed_buckets - self._kept_buckets:
-                raise BucketRevivedError(f"bucket {bucket} has returned to {region.name}")
+                if not self._has_old_state_twice(region, bucket):
+                    raise BucketRevivedError(f"bucket {bucket} has returned to {region.name}")
+                region.removed_buckets.remove(bucket)
+
+    def _has_old_state_twice(self, region, bucket):
+        """Whether a region with old state has missed a version that another old state still has.
+
+        The manual warns that the region accepts such a version, which also restores its bucket.
+        """
+        return region.inherited_snapshot is not None and any(
+            version in holder.inherited and version in holder.versions and not holder.is_lost
+            for version, holders in self.holders.items()
+            if version.bucket == bucket and region not in holders
+            for holder in holders
+        )
 
     def _add(self, region, version):
         self.origins[version] = region

@@ -78,3 +78,8 @@ def test_a_planted_bug_is_found(name, monkeypatch):
 @pytest.mark.slow
 def test_a_restored_region_accepts_the_versions_that_were_in_transit():
     assert run_seed(415035052, Plan.of(415035052, Metadata.DATABASE)).pairs
+
+
+@pytest.mark.slow
+def test_regions_converge_after_two_have_returned_with_old_state():
+    assert run_seed(415035288).pairs

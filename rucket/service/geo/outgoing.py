@@ -152,7 +152,8 @@ class OutgoingBatch(NamedTuple):
         move = sent.awaited[0]
         reason = (
             f"the object was moved to {move.bucket_name}/{move.key}, which must arrive first. If "
-            "no region has that object, move or delete the old name in the receiving region"
+            "no region has that object, move or delete the old name in the receiving region. In a "
+            "versioned bucket, copy the data if you need it, and delete the moved version by its ID"
         )
         if isinstance(sent, SentVersion):
             return self.as_pending(index, reason)

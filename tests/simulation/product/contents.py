@@ -91,6 +91,7 @@ class Contents:
         added, removed: the versions that have ever entered and left `versions`.
         inherited: the versions with which the region has returned from a snapshot or a backup.
         inherited_position: the end of the log in that snapshot.
+        was_verified: whether `geo verify` has reported `equal` in this region.
         is_restored: whether the region was restored from a backup.
         expired_alone: the versions that lifecycle rules removed before the region rejoined.
         past_blobs: the IDs of all blobs that the region has ever referenced.
@@ -107,7 +108,7 @@ class Contents:
         self.past_blobs = set()
         self.removed_buckets = set()
         self.position = self.inherited_position = 0
-        self.is_lost = self.has_transitioned = False
+        self.is_lost = self.has_transitioned = self.was_verified = False
         self.snapshot = self.inherited_snapshot = None
         self._observer = observer
         self._on_change = on_change

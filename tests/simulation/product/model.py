@@ -234,7 +234,8 @@ class Model:
 
         The manual warns that the region accepts such a version, which also restores its bucket.
         """
-        return region.inherited_snapshot is not None and any(
+        is_returning = region.inherited_snapshot is not None and not region.was_verified
+        return is_returning and any(
             version in holder.inherited and version in holder.versions and not holder.is_lost
             for version, holders in self.holders.items()
             if version.bucket == bucket and region not in holders

@@ -75,12 +75,11 @@ async def _retry_events(region):
 
 
 async def _retry_bucket_replication(deployment):
-    """Performs the manual steps for FAILED versions, and for a removed or replaced region."""
+    """Performs the manual steps for FAILED versions, and for a removed or restored region."""
     path, regions = f"/_admin/v1/replication/{VERSIONED}/retry", list(deployment.regions.values())
     for region in regions:
         await region.require("POST", path, b"{}")
-    is_replaced = deployment.has_old_state or Feature.REGION_REFILL in deployment.plan.features
-    if is_replaced or len(regions) < len(deployment.plan.node_counts):
+    if deployment.has_old_state or len(regions) < len(deployment.plan.node_counts):
         await regions[0].require("POST", path, b'{"all": true}')
 
 

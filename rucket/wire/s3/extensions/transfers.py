@@ -24,7 +24,7 @@ from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import decide
 from rucket.service.geo.global_moves import prepare_global_move
 from rucket.service.geo.rejoining import records_changes
-from rucket.service.index_prefetch import read_index
+from rucket.service.index_prefetch import look_up_rows, read_index
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.copying import CopyPlan, copy_object
 from rucket.service.s3.guarded_deletion import check_keeps_null_version, delete_unchanged
@@ -93,11 +93,15 @@ class _Transfer:
         self._delete = implied_request(request, "DELETE", source.bucket, source.key)
         self._headers = {_SOURCE: request.headers[_SOURCE], "if-none-match": ANY_ETAG}
         self._is_rename = self._is_move and source.bucket == request.bucket
+        self._is_replicated = bool(context.settings.other_regions)
         self._revision: str | None = None
 
     async def run(self) -> str | None:
         """Returns the ID of the new version, or None for a null version."""
         context, source_key = self._context, self._read.source.key
+        if self._is_move and not self._is_replicated:
+            # A region that runs without `[geo]` replicates the move when it rejoins.
+            self._is_replicated = await look_up_rows(context, records_changes)
         source_bucket, source, planned = await read_index(context, self._plan)
         # A rename keeps the object's date, so a rule for the new key could expire it at once.
         if (
@@ -179,9 +183,7 @@ class _Transfer:
             )
         check_keeps_null_version(snapshot, bucket, self._key)
         moved_from = None
-        # A region that runs without `[geo]` replicates the move when it rejoins.
-        is_replicated = bool(self._context.settings.other_regions) or records_changes(snapshot)
-        if self._is_move and is_replicated and cluster_version(snapshot) >= MOVES_VERSION:
+        if self._is_move and self._is_replicated and cluster_version(snapshot) >= MOVES_VERSION:
             location = source_bucket.name, self._read.source.key
             moved_from = former_name(*location, name_of(source), bucket.name)
         return source_bucket, source, Rewrite(bucket, metadata, content, moved_from)

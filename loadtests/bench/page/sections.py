@@ -73,7 +73,7 @@ SECTIONS = (
     Section(
         "scaling",
         "loadtests.bench.growth",
-        "--nodes 3 5 7 --cores 0.16 --seconds 2",
+        "--nodes 3 5 7 --cores 0.16 --seconds 10",
         "--nodes 3 4 --cores 0.3 --seconds 1",
     ),
     Section("aged", "tests.benchmarks.aged", "", "--objects 20000"),

@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 
 from loadtests.bench.machine import DIRTY, UNKNOWN
+from loadtests.bench.page.sections import SECTIONS
 from loadtests.bench.rendering import markdown_table
 from loadtests.bench.results import Run, table_of
 from loadtests.bench.throughput import TIMES
@@ -51,7 +52,10 @@ def require_publishable(commit: str, other_cores: float) -> None:
 def section_text(name: str, report: SavedReport) -> str:
     """Return a section's tables, followed by the command, commit and machine that produced them."""
     machine = report.machine
-    peers = "".join(f", {machine[peer]}" for peer in ("minio", "garage") if peer in machine)
+    # A report also lists the stores that its benchmark found on the PATH but did not start.
+    programs = next((each.programs for each in SECTIONS if each.name == name), ())
+    stores = (store for store in ("minio", "garage") if store in programs and store in machine)
+    peers = "".join(f", {machine[store]}" for store in stores)
     source = (
         f"`make bench-page ARGS=--only={name}` at commit {report.commit}, {report.date[:10]}. "
         f"{machine['cores']} {machine['cpu']} cores, {machine['memory']}, "

@@ -24,6 +24,7 @@ def bench(tmp_path, monkeypatch):
     """A copy of the page, and benchmarks that finish at once. The failover benchmark fails."""
     state = SimpleNamespace(before=("abc", 0.0), during=("abc", 0.0), measured=[])
     machine = {"cores": "2", "cpu": "Z80", "memory": "1 GiB", "filesystem": "xfs", "python": "3"}
+    machine |= {"minio": "minio 1", "garage": "garage 2"}
     samples = [
         Sample(store, "16 clients PUT 1 KiB", 0, (0.1,) * count, 1, 1.0, 0.1, 1.0, None)
         for store, count in (("3 nodes", 2000), ("MinIO", 800))
@@ -65,6 +66,16 @@ def test_one_section_is_refreshed_with_its_command_and_commit():
     assert "`make bench-page ARGS=--only=throughput` at commit abc, 2026-01-02. 2 Z80" in page
     assert replace_block(page, "throughput", "") == replace_block(PAGE_TEXT, "throughput", "")
     assert "| Three nodes | PUT 1 KiB | 2,000/s | 2.5 |" in program.README.read_text()
+
+
+@pytest.mark.usefixtures("bench")
+@pytest.mark.parametrize(
+    ("name", "peers"), [("single", ", minio 1, garage 2"), ("coded", ", minio 1"), ("scaling", "")]
+)
+def test_a_section_names_only_the_stores_that_it_compares(name, peers):
+    assert main([f"--only={name}"]) == 0
+
+    assert find_block(PAGE.read_text(), name)[1].strip().endswith(f"Python 3{peers}.")
 
 
 @pytest.mark.parametrize("moment", ["before", "during"])

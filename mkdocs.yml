@@ -110,11 +110,13 @@ nav:
       - reference/object-extensions.md
       - reference/s3-compatibility.md
       - reference/consistency.md
+      - reference/region-guarantees.md
       - reference/mc.md
       - reference/performance.md
   - Internals:
       - internals/architecture.md
       - internals/consensus-and-erasure-coding.md
+      - internals/regions.md
       - internals/invariants.md
       - internals/object-import.md
       - internals/on_disk_format.md

@@ -44,7 +44,12 @@ def cluster(tmp_path: Path, commit: str, version: int) -> Iterator[Cluster]:
 
 @pytest.mark.parametrize(
     ("commit", "version"),
-    [(BEFORE, VERSION_BEFORE), pytest.param("483398b", 5, marks=pytest.mark.slow), ("1e9dd9d", 6)],
+    [
+        (BEFORE, VERSION_BEFORE),
+        pytest.param("483398b", 5, marks=pytest.mark.slow),
+        pytest.param("1e9dd9d", 6, marks=pytest.mark.slow),
+        ("5abf365", 7),
+    ],
 )
 def test_no_write_is_lost_or_refused_while_nodes_of_two_releases_work_together(
     cluster: Cluster, version: int

@@ -50,7 +50,9 @@ _RETRY_FURTHER_S: Final = 1.0
 _EXPIRY_INTERVAL_S: Final = 0.5
 _LOG_INTERVAL_S: Final = 60.0
 _SERVER_IS_FULL: Final = re.compile(
-    "too many clients|too many connections|remaining connection slots|no more connections allowed"
+    "too many clients|too many connections|remaining connection slots"
+    # PgBouncer's max_client_conn, then max_db_client_connections and max_user_client_connections
+    "|no more connections allowed|client connections exceeded"
 )
 """libpq reports no SQLSTATE for a refused connection."""
 

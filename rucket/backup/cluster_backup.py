@@ -21,6 +21,7 @@ from rucket.datadir.gc_lock import LOCK, locked_for_backup
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.throttle import Throttle
+from rucket.model import layout
 from rucket.model.errors import (
     BackupTargetError,
     ConfigurationError,
@@ -281,7 +282,7 @@ def clear_scratch(settings: Settings) -> None:
 
 
 def _clear_directory(disk: Disk, directory: str) -> None:
-    for name in disk.list_directory(directory):
+    for name in disk.list_directory(directory, layout.BACKUP_SCRATCH):
         if name != LOCK:
             with suppress(FileNotFoundError):
                 disk.remove(posixpath.join(directory, name))

@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rucket.backup.node_files import (
-    DEVICES,
     FILES,
+    IDENTITY,
     commit_small_files,
     list_small_files,
     read_backup_file,
@@ -38,6 +38,7 @@ from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
 from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
+from rucket.model import layout
 from rucket.model.errors import (
     BackupTargetError,
     ConfigurationError,
@@ -63,6 +64,7 @@ from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.checkpoints.snapshot_space import guard_space
+from rucket.store.empty_directories import list_content
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
@@ -77,10 +79,6 @@ if TYPE_CHECKING:
 
 CHECKPOINTS: Final = "checkpoints"
 BLOBS: Final = "blobs"
-_BACKUP_FILES: Final = frozenset(
-    {MANIFEST_NAME, CHECKPOINTS, BLOBS, FILES, DEVICES, LOCK}
-    | {name + ".new" for name in (MANIFEST_NAME, DEVICES)}
-)
 _CHUNK_SIZE_BYTES: Final = 1024 * 1024
 _IDS_PER_LIST: Final = 1000
 
@@ -354,7 +352,13 @@ def _check_target_directory(target: Path, data_dir: Path) -> None:
     if target.exists():
         if not target.is_dir():
             raise ConfigurationError(f"{target} is not a directory")
-        unexpected = set(OsDisk().list_directory(str(target))) - _BACKUP_FILES
+        disk, directory = OsDisk(), str(target)
+        owned = set(disk.list_directory(directory, layout.NODE_BACKUP))
+        # A data directory also has a lock file and checkpoints.
+        was_started = {LOCK, CHECKPOINTS} <= owned and not (target / IDENTITY).exists()
+        if MANIFEST_NAME in owned or was_started:
+            return
+        unexpected = set(list_content(disk, directory, layout.NODE_BACKUP)) - owned
         if unexpected:
             raise ConfigurationError(
                 f"{target} contains {min(unexpected)}, which is not part of a backup: choose an "
@@ -433,7 +437,9 @@ def _remove_replaced(
         if name not in retained:
             remove_from_target(target, name, retained=retained, retired=retired)
 
-    checkpoints = disk.list_directory(posixpath.join(directory, CHECKPOINTS))
+    checkpoints = disk.list_directory(
+        posixpath.join(directory, CHECKPOINTS), layout.CHECKPOINT_DIRECTORY
+    )
     names = [posixpath.join(CHECKPOINTS, name) for name in checkpoints]
     for name in (*list_small_files(disk, directory, manifest.files), *names):
         remove(name, References({name}))

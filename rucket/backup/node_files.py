@@ -14,13 +14,17 @@ is in place. As a result, an interruption never damages a file listed in the cur
 
 from __future__ import annotations
 
-import contextlib
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError
-from rucket.store.small_documents import read_small_file, replace_small_file
+from rucket.store.small_documents import (
+    list_directory_or_empty,
+    read_small_file,
+    replace_small_file,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -35,9 +39,8 @@ KEYS: Final = "keys"
 
 def read_node_files(disk: Disk, data_dir: str) -> dict[str, bytes]:
     """Returns a node's identity file and key files, by path relative to the data directory."""
-    names = [IDENTITY]
-    with contextlib.suppress(FileNotFoundError):
-        names += [posixpath.join(KEYS, key) for key in disk.list_directory(f"{data_dir}/{KEYS}")]
+    keys = list_directory_or_empty(disk, f"{data_dir}/{KEYS}", layout.KEYS)
+    names = [IDENTITY, *(posixpath.join(KEYS, key) for key in keys)]
     return {name: read_small_file(disk, posixpath.join(data_dir, name)) for name in names}
 
 
@@ -101,13 +104,14 @@ def commit_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -
 
 
 def list_small_files(disk: Disk, directory: str, names: Iterable[str]) -> list[str]:
-    """Lists all files in the folders that contain `names`, as paths relative to the backup."""
+    """Lists Rucket's files in the folders that contain `names`, as paths relative to the backup."""
     folders = sorted({posixpath.dirname(posixpath.join(FILES, name)) for name in names})
     return [
         posixpath.join(folder, entry)
         for folder in folders
-        for entry in disk.list_directory(posixpath.join(directory, folder))
-        if entry != KEYS
+        for entry in disk.list_directory(
+            posixpath.join(directory, folder), layout.BACKUP_SMALL_FILES
+        )
     ]
 
 

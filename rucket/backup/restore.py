@@ -20,6 +20,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.blob_scrubbing import verify_blob
 from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.model import layout
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemRandom
@@ -29,6 +30,7 @@ from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
 from rucket.store.blobs.device_records import DEVICE_REGISTRY
 from rucket.store.checkpoints.files import describe_checkpoint, verify_checkpoint, write_checkpoint
+from rucket.store.empty_directories import list_content
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.rebuilding import load_checkpoint
 from rucket.store.small_documents import replace_small_file
@@ -79,7 +81,9 @@ def restore(
     """
     disk = OsDisk()
     manifest = _manifest_of(disk, source)
-    if data_dir.exists() and set(disk.list_directory(str(data_dir))) - {LOCK_NAME}:
+    if data_dir.exists() and set(list_content(disk, str(data_dir), layout.DATA_DIRECTORY)) - {
+        LOCK_NAME
+    }:
         raise ConfigurationError(
             f"{data_dir} isn't empty: restore into a new directory, or move this directory "
             "elsewhere. You can delete the directory if it is left over from an interrupted "

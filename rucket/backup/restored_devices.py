@@ -17,10 +17,10 @@ from __future__ import annotations
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import blob_origin
-from rucket.store.blobs.device_preparation import FILE_SYSTEM_ENTRIES
 from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
@@ -30,6 +30,7 @@ from rucket.store.blobs.device_records import (
     KnownDevice,
 )
 from rucket.store.blobs.file_blobs import FileBlobs
+from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import replace_small_file
 
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ class RestoredDevices:
         """
         for path in self._paths.values():
             try:
-                names = set(self._disk.list_directory(path)) - FILE_SYSTEM_ENTRIES
+                names = list_content(self._disk, path, layout.DEVICE)
             except FileNotFoundError:
                 continue
             if names and _RESTORING not in names:

@@ -25,6 +25,7 @@ from rucket.config.settings import (
 from rucket.config.sources import load_settings
 from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
+from rucket.model import layout
 from rucket.model.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.validation.units import parse_quantity
@@ -43,11 +44,6 @@ _OFF: Final = frozenset({"off", "false", "no", "0", "disabled"})
 _SECRETS_DIRECTORY: Final = Path("/run/secrets")
 _ROOT_CERTS_DIRECTORY: Final = "/root/.minio"
 _BITNAMI_DATA: Final = Path("/bitnami/minio/data")
-_RESERVED_DIRECTORY: Final = re.compile(
-    r"blobs|checkpoints|index|keys|quarantine|run|seed|state|wal|wal-repaired|wal-replaced"
-    r"|consensus|(consensus-)?damaged-.*"
-)
-"""Rucket's own subdirectories (`rucket.datadir.data_directory`), which never become buckets."""
 
 _DIRECTORY_COUNT_MAX: Final = 64
 _RANGE: Final = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
@@ -598,11 +594,13 @@ def _directory_buckets(settings: Settings, warnings: list[str]) -> Iterator[Buck
     devices.append(Path(settings.backup.target))
     for path in sorted(data_dir.iterdir()) if data_dir.is_dir() else ():
         is_in_use = any(each.is_relative_to(path.absolute()) for each in devices)
-        if is_in_use or _RESERVED_DIRECTORY.fullmatch(path.name) or not path.is_dir():
+        if is_in_use or layout.DATA_DIRECTORY.subdirectory(path.name):
             continue
         try:
             bucket = BucketDeclaration(name=path.name)
         except ValidationError:
+            continue
+        if not os.path.isdir(path):  # noqa: PTH112 -- `Path.is_dir` raises for a forbidden link
             continue
         if not os.access(path, os.R_OK) or any(path.iterdir()):
             warnings.append(

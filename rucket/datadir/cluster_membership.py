@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.consensus_state import has_consensus_state
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DataDirectoryError, UnknownFormatError
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import log_extent, read_entries
@@ -60,7 +61,7 @@ def check_standalone(directory: DataDirectory, disk: Disk) -> None:
 
 
 def _has_only_blobs(directory: DataDirectory, disk: Disk) -> bool:
-    names = list_directory_or_empty(disk, directory.root)
+    names = list_directory_or_empty(disk, directory.root, layout.DATA_DIRECTORY)
     if not any(name.startswith(ARCHIVE_PREFIX) for name in names):
         return False
     extent = log_extent(disk, directory.log)

@@ -22,6 +22,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.cluster.log.consensus_state import record_lost_data
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.runtime.system import SystemRandom
 from rucket.store.small_documents import DocumentFormat
@@ -82,10 +83,10 @@ def list_set_aside(directory: DataDirectory, disk: Disk) -> dict[str, list[str]]
     """Returns each existing ``damaged-*`` directory with the names of its entries."""
     paths = [
         posixpath.join(directory.root, name)
-        for name in disk.list_directory(directory.root)
+        for name in disk.list_directory(directory.root, layout.DATA_DIRECTORY)
         if name.startswith(_PREFIX)
     ]
-    return {path: disk.list_directory(path) for path in paths}
+    return {path: disk.list_directory(path, layout.METADATA) for path in paths}
 
 
 def _decode(content: Any) -> tuple[str, bool]:
@@ -136,7 +137,7 @@ def set_damage_aside(directory: DataDirectory, disk: Disk) -> bool:
         return False
     destination = posixpath.join(directory.root, directory_name)
     disk.make_directory(destination)
-    moved = disk.list_directory(destination)
+    moved = disk.list_directory(destination, layout.METADATA)
     paths = [posixpath.dirname(directory.index)]
     if includes_log:
         record_lost_data(disk, directory.raft_log)

@@ -42,6 +42,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
+from rucket.model import layout
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import (
     ConfigurationError,
@@ -53,6 +54,7 @@ from rucket.model.errors import (
 from rucket.model.formats import unknown_format
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.device_preparation import DevicePaths
+from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import create_small_file, read_small_file, replace_small_file
 
 if TYPE_CHECKING:
@@ -165,14 +167,14 @@ class DataDirectory:
             DataDirectoryError, CorruptionError, UnknownFormatError: see `prepare`.
         """
         try:
-            names = self._disk.list_directory(self.root)
+            names = self._disk.list_directory(self.root, layout.DATA_DIRECTORY)
         except FileNotFoundError:
             return None
         self._refuse_interrupted_repair(names)
         try:
             return self.read_identity()
         except FileNotFoundError:
-            self._refuse_foreign_data(names)
+            self._refuse_foreign_data(list_content(self._disk, self.root, layout.DATA_DIRECTORY))
             return None
 
     def prepare(

@@ -9,6 +9,7 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.cluster_membership import is_cluster_node
+from rucket.model import layout
 from rucket.model.errors import DataDirectoryError
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.segment_files import segment_names
@@ -59,4 +60,5 @@ def require_database_mode(directory: DataDirectory) -> None:
 
 def _exists(directory: DataDirectory, path: str) -> bool:
     parent, name = posixpath.split(path)
-    return name in list_directory_or_empty(directory.disk, parent)
+    entries = layout.INDEX if path == directory.index else layout.DATA_DIRECTORY
+    return name in list_directory_or_empty(directory.disk, parent, entries)

@@ -22,6 +22,8 @@ from rucket.ports.disk import Disk
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.layout import Layout
+
 _FILE_MODE = 0o600
 _DIRECTORY_MODE = 0o700
 _NANOSECONDS_PER_MS = 1_000_000
@@ -97,9 +99,9 @@ class OsDisk(Disk):
         self.sync_directory(parent)
 
     @override
-    def list_directory(self, path: str) -> list[str]:
+    def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
         with device_errors(path):
-            return sorted(list_and_clean(path))
+            return sorted(list_and_clean(path, layout))
 
     @override
     def rename(self, source: str, target: str) -> None:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from rucket.disk.os_file import OsFile, device_errors
+from rucket.model.layout import TEMPORARY_FILES, EntryKind, Layout
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,18 +42,30 @@ def temporary_path(directory: str) -> str:
     return os.path.join(directory, PREFIX + os.urandom(12).hex())
 
 
-def list_and_clean(directory: str) -> list[str]:
-    """Returns the names of a directory's permanent entries, and deletes abandoned files."""
+def list_and_clean(directory: str, layout: Layout | None = None) -> list[str]:
+    """Returns the names of a directory's permanent entries, and deletes abandoned files.
+
+    With a `layout`, the result omits unrelated entries.
+    """
     names = []
-    for name in os.listdir(directory):
-        if not name.startswith(_HIDDEN_PREFIXES):
-            names.append(name)
-        elif name.startswith(PREFIX):
-            path = os.path.join(directory, name)
-            with suppress(OSError), _opened(path, os.O_RDWR | os.O_NOFOLLOW) as descriptor:
-                if _try_lock(descriptor):
-                    os.unlink(path)
+    with os.scandir(directory) as entries:
+        for entry in entries:
+            name = entry.name
+            if not name.startswith(_HIDDEN_PREFIXES):
+                if layout is None or layout.owns(name, kind_of(entry)):
+                    names.append(name)
+            elif TEMPORARY_FILES.has_file(name):
+                with suppress(OSError), _opened(entry.path, os.O_RDWR | os.O_NOFOLLOW) as file:
+                    if _try_lock(file):
+                        os.unlink(entry.path)
     return names
+
+
+def kind_of(entry: os.DirEntry[str]) -> EntryKind:
+    """Returns the type of an entry. Most file systems report it without another system call."""
+    if entry.is_file(follow_symlinks=False):
+        return EntryKind.FILE
+    return EntryKind.DIRECTORY if entry.is_dir(follow_symlinks=False) else EntryKind.OTHER
 
 
 class TemporaryFile(OsFile):

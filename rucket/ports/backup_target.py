@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
+from rucket.model import layout
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from contextlib import AbstractContextManager
@@ -12,6 +14,8 @@ if TYPE_CHECKING:
 
 BLOBS: Final = "blobs"
 """The folder for blob files. Its subfolders are named with two hexadecimal digits."""
+
+_UNRELATED: Final = layout.Layout()
 
 T = TypeVar("T")
 
@@ -28,10 +32,19 @@ class ListedFile(NamedTuple):
     size_bytes: int | None
 
 
+def folder_layout(folder: str) -> layout.Layout:
+    """Returns the layout of one of a cluster backup's folders, such as ``blobs/0a``."""
+    found = layout.CLUSTER_BACKUP
+    for name in folder.split("/"):
+        found = found.subdirectory(name) or _UNRELATED
+    return found
+
+
 class BackupTarget(Protocol):
     """A directory, or a bucket prefix in another object store.
 
-    Names are slash-separated paths. All methods block and are thread-safe.
+    Names are slash-separated paths. All methods block and are thread-safe. Listings omit the files
+    of other programs (`rucket.model.layout`).
 
     Any method raises BackupTargetError if the remote store is unreachable or rejects the request. A
     directory target raises StorageFullError or DeviceError instead.

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.layout import Layout
+
 Buffer = bytes | bytearray | memoryview
 
 
@@ -153,8 +155,8 @@ class Disk(Protocol):
         """Creates missing subdirectories of an existing `parent` and syncs `parent` once."""
         ...
 
-    def list_directory(self, path: str) -> list[str]:
-        """Returns the sorted names in a directory.
+    def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
+        """Returns the sorted names in a directory. With a `layout`, omits unrelated entries.
 
         Raises:
             FileNotFoundError: the directory does not exist.

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DataDirectoryError
 from rucket.recovery.exclusive_access import offline
 from rucket.recovery.report import Area, VerifyReport
@@ -23,6 +24,7 @@ from rucket.state.rows import applied_position, put_applied_position
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.replacement import finish_replacement
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
+from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import log_extent
 from rucket.store.wal.repair import create_empty_log, highest_readable_position
 from rucket.store.wal.segment_files import segment_names, segment_number_of
@@ -157,11 +159,8 @@ def _plan(disk: Disk, directory: DataDirectory, position: int, newest: int) -> A
 
 def _replaced_logs(disk: Disk, directory: str) -> list[str]:
     """Returns the log directories that were moved aside by earlier repairs."""
-    try:
-        names = disk.list_directory(directory)
-    except FileNotFoundError:
-        return []
-    return [posixpath.join(directory, name) for name in names if name.isdecimal()]
+    names = list_directory_or_empty(disk, directory, layout.REPLACED_LOGS)
+    return [posixpath.join(directory, name) for name in names]
 
 
 def replace_log(

@@ -19,9 +19,11 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rucket.datadir.data_directory import DataDirectory
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DataDirectoryError, UnknownFormatError
 from rucket.state.rows import applied_position
 from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import check_log
 from rucket.store.wal.repair import (
     FoundFrame,
@@ -128,7 +130,7 @@ class LogRepairer:
         log, repaired = self._directory.log, self._directory.repaired_log
         self._disk.make_directory(repaired)
         marker = posixpath.join(repaired, _COMPLETE)
-        if _COMPLETE in self._disk.list_directory(repaired):
+        if _COMPLETE in self._disk.list_directory(repaired, layout.LOG):
             self._disk.remove(marker)
         number = max(map(segment_number_of, segment_names(self._disk, log)), default=0) + 1
 
@@ -149,11 +151,11 @@ class LogRepairer:
         self._disk.sync_directory(self._data_dir)
 
     def _is_interrupted(self) -> bool:
-        names = self._disk.list_directory(self._data_dir)
+        names = self._disk.list_directory(self._data_dir, layout.DATA_DIRECTORY)
         log, repaired = map(posixpath.basename, (self._directory.log, self._directory.repaired_log))
         if log in names or repaired not in names:
             return False
-        return _COMPLETE in self._disk.list_directory(self._directory.repaired_log)
+        return _COMPLETE in self._disk.list_directory(self._directory.repaired_log, layout.LOG)
 
     def _salvage_of(self, directory: str, applied: int | None) -> SalvagePlan:
         return plan_salvage(find_frames(self._disk, directory), applied)
@@ -168,11 +170,10 @@ class LogRepairer:
 
     def _replaced_count(self) -> int:
         """Returns the number of replaced logs. Their directories are numbered from 1."""
-        try:
-            names = self._disk.list_directory(self._directory.replaced_logs)
-        except FileNotFoundError:
-            names = []
-        return max((int(name) for name in names if name.isdigit()), default=0)
+        names = list_directory_or_empty(
+            self._disk, self._directory.replaced_logs, layout.REPLACED_LOGS
+        )
+        return max(map(int, names), default=0)
 
     def _applied(self) -> tuple[int | None, str]:
         try:

@@ -21,6 +21,7 @@ from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import NodeDevices, open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.blob_scrubbing import verify_blob
+from rucket.model import layout
 from rucket.model.errors import (
     CorruptionError,
     DataDirectoryError,
@@ -37,9 +38,10 @@ from rucket.store.blobs.device_preparation import read_identity, read_registry
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.mirrors.mirror_inspection import check_mirrors
 from rucket.store.blobs.packed.segment_inspection import check_all_segments
-from rucket.store.checkpoints.files import SUFFIX, describe_checkpoint, verify_checkpoint
+from rucket.store.checkpoints.files import describe_checkpoint, verify_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.rebuilding import is_replayable_from
+from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import LogCheck, LogExtent, check_log
 
 if TYPE_CHECKING:
@@ -51,7 +53,6 @@ if TYPE_CHECKING:
     from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.checkpoints.files import CheckpointFile
 
-_REPORT_SUFFIX: Final = ".json"
 _IDS_PER_LIST: Final = 1000
 
 
@@ -239,12 +240,12 @@ def _check_master_keys(registry: KeyRegistry, index: IndexCheck, report: VerifyR
 
 
 def _report_quarantine(directory: Path, report: VerifyReport) -> None:
-    if directory.is_dir():
-        count = sum(1 for path in directory.iterdir() if path.suffix != _REPORT_SUFFIX)
-        if count:
-            report.notes.append(
-                f"{count} damaged blobs are quarantined in {directory}, each with a report file"
-            )
+    if directory.is_dir() and (
+        count := len(list_directory_or_empty(OsDisk(), str(directory), layout.BLOB_FILES))
+    ):
+        report.notes.append(
+            f"{count} damaged blobs are quarantined in {directory}, each with a report file"
+        )
 
 
 _REPAIRS: Final = {
@@ -322,10 +323,7 @@ def check_checkpoints(
     disk: Disk, directory: str, report: VerifyReport, progress: Progress
 ) -> list[CheckpointFile]:
     """Verifies every checkpoint and returns the intact checkpoints, oldest first."""
-    try:
-        names = [name for name in disk.list_directory(directory) if name.endswith(SUFFIX)]
-    except FileNotFoundError:
-        names = []
+    names = list_directory_or_empty(disk, directory, layout.CHECKPOINTS)
     intact: list[CheckpointFile] = []
     for done, name in enumerate(names, start=1):
         path = posixpath.join(directory, name)

@@ -17,6 +17,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.store.small_documents import list_directory_or_empty, read_small_file
 
 if TYPE_CHECKING:
@@ -112,13 +113,12 @@ class AccessLogSpool:
 
     def completed_files(self) -> Sequence[str]:
         """Returns the names of the completed files, oldest first."""
-        names = list_directory_or_empty(self._disk, self._directory)
+        names = list_directory_or_empty(self._disk, self._directory, layout.ACCESS_LOGS)
         return [name for name in names if self._is_finished(name)]
 
     def started_ms(self, name: str) -> int:
-        """Returns the time of a file's first line, or 0 if Rucket did not create the file."""
-        begun_ms = name.partition("-")[0]
-        return int(begun_ms) if begun_ms.isdecimal() else 0
+        """Returns the time of a file's first line."""
+        return int(name.partition("-")[0])
 
     def read(self, name: str) -> bytes:
         """Returns the log lines in a file."""
@@ -138,7 +138,7 @@ def spooled_size_bytes(disk: Disk, directory: str) -> int:
     """Returns the total size of the undelivered files. Creates the directory if necessary."""
     disk.make_directory(directory)
     size_bytes = 0
-    for name in disk.list_directory(directory):
+    for name in disk.list_directory(directory, layout.ACCESS_LOGS):
         path = posixpath.join(directory, name)
         with suppress(FileNotFoundError), closing(disk.open(path)) as file:
             size_bytes += file.size_bytes()  # The file may have just been delivered.

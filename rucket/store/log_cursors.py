@@ -17,6 +17,7 @@ import posixpath
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, Protocol
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.ports.index import IndexReader
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_positions
@@ -49,8 +50,8 @@ class LogCursors:
 
     def names(self) -> list[str]:
         """Returns the names of the consumers that have a cursor."""
-        found = list_directory_or_empty(self._disk, self._directory)
-        return [name.removesuffix(_SUFFIX) for name in found if name.endswith(_SUFFIX)]
+        found = list_directory_or_empty(self._disk, self._directory, layout.LOG_CURSORS)
+        return [name.removesuffix(_SUFFIX) for name in found]
 
     def load(self, name: str) -> int | None:
         """Returns the last record that a consumer has processed, or None if it has no cursor.
@@ -70,6 +71,7 @@ class LogCursors:
         Raises:
             StorageFullError, DeviceError: The file cannot be written. The old cursor is kept.
         """
+        assert layout.LOG_CURSORS.has_file(name + _SUFFIX), "listings would miss this cursor"
         self._disk.make_directory(self._directory)
         LOG_CURSOR.write(self._disk, self._path(name), position)
 

@@ -23,6 +23,7 @@ from rucket.model.formats import unknown_format
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.model.layout import Layout
     from rucket.ports.disk import Buffer, Disk
 
 _TEMPORARY_SUFFIX: Final = ".new"
@@ -144,12 +145,12 @@ def rewrite_file(disk: Disk, path: str, data: Buffer) -> None:
         file.sync_data()
 
 
-def list_directory_or_empty(disk: Disk, directory: str) -> list[str]:
-    """Returns the sorted names in a directory, or an empty list if it is missing.
+def list_directory_or_empty(disk: Disk, directory: str, layout: Layout) -> list[str]:
+    """Returns the sorted names of Rucket's entries in a directory, or none if it is missing.
 
     This call blocks.
     """
     try:
-        return disk.list_directory(directory)
+        return disk.list_directory(directory, layout)
     except FileNotFoundError:
         return []

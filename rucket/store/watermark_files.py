@@ -17,6 +17,7 @@ import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import DeviceError
 from rucket.store.small_documents import list_directory_or_empty
@@ -58,6 +59,7 @@ class WatermarkFile:
     """
 
     def __init__(self, disk: Disk, directory: str, name: str) -> None:
+        assert layout.WATERMARKS.has_file(name), "garbage collection would miss this watermark"
         self._disk = disk
         self._directory = directory
         self._name = name
@@ -122,7 +124,7 @@ class WatermarkFiles:
         Raises:
             DeviceError: The watermark files cannot be read.
         """
-        names = list_directory_or_empty(self._disk, self._directory)
+        names = list_directory_or_empty(self._disk, self._directory, layout.WATERMARKS)
         self._observations = {
             name: observation for name, observation in self._observations.items() if name in names
         }

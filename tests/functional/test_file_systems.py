@@ -84,7 +84,7 @@ def test_a_server_on_fuse_survives_a_crash_and_is_restored_from_a_backup(fuse):
         wait_until(lambda: not any(path.exists() for path in abandoned), "the upload is deleted")
         _run(*rucket_command(), "backup", "-d", server.data_dir, backup)
         for directory in {path.parent for path in backup.rglob("*") if path.is_file()}:
-            (directory / f"{PREFIX}0").touch()
+            (directory / f"{PREFIX}{0:024}").touch()
         _run(*rucket_command(), "backup", "-d", server.data_dir, backup)
         assert _temporary_files(backup) == []
     assert "lacks O_TMPFILE" in server.log_path.read_text()

@@ -470,7 +470,7 @@ class World:
             if blobs.deferred_sync is not None:
                 syncing = run_sync_timer(gateway.tasks, number, blobs.deferred_sync)
                 gateway.tasks.spawn_essential(syncing, "late-sync")
-        name = f"{process.name}-{gateway.random.token_bytes(8).hex()}"
+        name = f"gateway-{gateway.random.token_bytes(8).hex()}"
         lease = WatermarkFile(self._disk(process), self.directory(process).watermarks, name)
         await publish_watermark(gateway, lease)
         gateway.tasks.spawn_essential(publish_watermark_periodically(gateway, lease), "read-floor")

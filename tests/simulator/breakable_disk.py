@@ -12,6 +12,7 @@ from rucket.model.errors import DeviceError, StorageFullError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.layout import Layout
     from rucket.ports.disk import Buffer, Disk, File
 
 
@@ -88,10 +89,10 @@ class BreakableDisk:
         self.check(parent)
         self._disk.make_directories(parent, names)
 
-    def list_directory(self, path: str) -> list[str]:
+    def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
         """See `Disk.list_directory`."""
         self.check(path, Fault.UNREADABLE)
-        return self._disk.list_directory(path)
+        return self._disk.list_directory(path, layout)
 
     def rename(self, source: str, target: str) -> None:
         """See `Disk.rename`."""

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import DeviceError, StorageFullError
+from rucket.model.layout import EntryKind, Layout
 from tests.simulator.file_contents import PAGE_SIZE_BYTES, FileContents
 from tests.simulator.file_names import FileNames
 
@@ -384,11 +385,17 @@ class SimulatedDisk:
         for name in names:
             self.make_directory(posixpath.join(parent, name))
 
-    def list_directory(self, path: str) -> list[str]:
+    def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
         """See `Disk.list_directory`."""
         self.begin(f"list {path}")
         self._check_directory(path)
-        return self.device.names.list_directory(path)
+        names = self.device.names
+
+        def kind(name: str) -> EntryKind:
+            return EntryKind.DIRECTORY if names.is_directory(f"{path}/{name}") else EntryKind.FILE
+
+        found = names.list_directory(path)
+        return [name for name in found if layout is None or layout.owns(name, kind(name))]
 
     def rename(self, source: str, target: str) -> None:
         """See `Disk.rename`."""

@@ -15,6 +15,7 @@ from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.consensus_state import ConsensusState, RolledBackStateError
 from rucket.cluster.log.disk_speed import DiskSpeed
 from rucket.cluster.log.full_disk import retry_while_disk_full
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, OperatingError
 
 if TYPE_CHECKING:
@@ -127,7 +128,7 @@ class RaftLogStorage:
         self.storage.close()
         self.consensus_state.save()  # Save first, or a node without a Raft log would look new.
         self._disk.make_directory(quarantine_path)
-        for name in self._disk.list_directory(self._directory):
+        for name in self._disk.list_directory(self._directory, layout.LOG):
             self._disk.rename(f"{self._directory}/{name}", f"{quarantine_path}/{name}")
         self._disk.sync_directory(quarantine_path)
         self._disk.sync_directory(self._directory)

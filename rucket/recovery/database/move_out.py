@@ -21,6 +21,7 @@ from rucket.database.completeness import require_complete
 from rucket.database.history import RolledBackError, contains, require_active
 from rucket.database.local_copy import local_mark
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
+from rucket.model import layout
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import DatabaseUnavailableError, Status
 from rucket.ports.index import Table
@@ -166,9 +167,13 @@ def _keep_only_blobs(node: StoppedNode) -> None:
 def _take_metadata(node: StoppedNode, head: Head) -> int:
     require_complete(node.database)
     staging, disk = node.subdirectory(_STAGING), node.directory.disk
-    for path in (posixpath.dirname(staging.index), staging.checkpoints, staging.log):
+    for path, entries in (
+        (posixpath.dirname(staging.index), layout.INDEX),
+        (staging.checkpoints, layout.CHECKPOINT_DIRECTORY),
+        (staging.log, layout.LOG),
+    ):
         disk.make_directory(path)
-        for name in list_directory_or_empty(disk, path):
+        for name in list_directory_or_empty(disk, path, entries):
             disk.remove(posixpath.join(path, name))
     count = _export(node, head.mark, staging)
     if head.status is Status.ACTIVE:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.database.binding import CANCEL_ADVICE, read_binding, require_owner
 from rucket.datadir.data_directory import DataDirectory
+from rucket.model import layout
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.store.small_documents import list_directory_or_empty
 
@@ -91,7 +92,7 @@ class StoppedNode:
 
 def metadata_in(directory: DataDirectory) -> list[str]:
     """Returns the names of the directory's logs, index and checkpoints."""
-    names = list_directory_or_empty(directory.disk, directory.root)
+    names = list_directory_or_empty(directory.disk, directory.root, layout.METADATA)
     return [name for name in _METADATA if name in names]
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import posixpath
-import re
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from rucket.model import layout
 from rucket.model.errors import BackupTargetError
-from rucket.ports.backup_target import BLOBS, ListedFile
+from rucket.ports.backup_target import BLOBS, ListedFile, folder_layout
 from rucket.store.small_documents import list_directory_or_empty, replace_small_file
 
 if TYPE_CHECKING:
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer, Disk
 
 _LOCK: Final = "LOCK"
-_TEMPORARY_SUFFIX: Final = ".new"
-_SHARD: Final = re.compile("[0-9a-f]{2}")
 
 T = TypeVar("T")
 
@@ -65,13 +63,12 @@ class DirectoryTarget:
 
     def list_names(self, folder: str) -> list[str]:
         """See `BackupTarget.list_names`."""
-        names = list_directory_or_empty(self._disk, self._path(folder))
-        return [name for name in names if not name.endswith(_TEMPORARY_SUFFIX)]
+        return self._list(folder, folder_layout(folder))
 
     def list_blob_files(self) -> Iterator[ListedFile]:
         """See `BackupTarget.list_blob_files`."""
-        for shard in filter(_SHARD.fullmatch, self.list_names(BLOBS)):
-            for name in self.list_names(f"{BLOBS}/{shard}"):
+        for shard in self._list(BLOBS, layout.BACKUP_SHARDS):
+            for name in self._list(f"{BLOBS}/{shard}", layout.BACKUP_PIECES):
                 yield ListedFile(f"{BLOBS}/{shard}/{name}", None)
 
     def for_each(self, items: Iterable[T], work: Callable[[T], object], concurrency: int) -> None:
@@ -84,6 +81,9 @@ class DirectoryTarget:
         """See `BackupTarget.remove`."""
         with suppress(FileNotFoundError):
             self._disk.remove(self._path(name))
+
+    def _list(self, folder: str, names: layout.Layout) -> list[str]:
+        return list_directory_or_empty(self._disk, self._path(folder), names)
 
     def _path(self, name: str) -> str:
         return posixpath.join(self._directory, name)

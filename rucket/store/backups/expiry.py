@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import BackupTargetError, CorruptionError, OperatingError
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
+from rucket.store.backups.blob_pieces import parse_piece_name
 from rucket.store.backups.manifest import COMPLETE, UNFINISHED, read_backup, write_backup_manifest
 from rucket.store.backups.removal import References, remove_from_target
 from rucket.store.backups.row_chunks import ROWS, read_chunk
@@ -237,6 +238,7 @@ def _remove_data(
     remove = partial(remove_from_target, target, retained=retained, retired=retired)
     if retired.blobs:
         # The listing also finds the pieces of a blob whose upload was interrupted.
-        names = (file.name for file in target.list_blob_files() if file.name in retired)
+        listed = (file.name for file in target.list_blob_files())
+        names = (name for name in listed if name in retired and parse_piece_name(name))
         target.for_each(names, remove, _REMOVALS_AT_ONCE)
     target.for_each(sorted(retired.files), remove, _REMOVALS_AT_ONCE)

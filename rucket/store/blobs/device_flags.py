@@ -19,6 +19,7 @@ import logging
 import posixpath
 from typing import TYPE_CHECKING
 
+from rucket.model import layout
 from rucket.model.errors import DeviceError, StorageFullError
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ class DeviceFlags:
         """Clears all flags. Called at server startup."""
         self._local_flags.clear()
         with contextlib.suppress(FileNotFoundError):
-            for name in self._disk.list_directory(self._directory):
+            for name in self._disk.list_directory(self._directory, layout.DEVICE_FLAGS):
                 self._disk.remove(posixpath.join(self._directory, name))
 
     def _path(self, number: int, flag: DeviceFlag) -> str:

@@ -42,6 +42,7 @@ import posixpath
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError, StorageFullError
 from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
@@ -53,6 +54,7 @@ from rucket.store.blobs.device_records import (
     DeviceUse,
     KnownDevice,
 )
+from rucket.store.empty_directories import list_content
 from rucket.store.small_documents import create_small_file
 
 if TYPE_CHECKING:
@@ -67,8 +69,6 @@ _LOCK_NAME: Final = "registry.lock"
 _PROBE_NAME: Final = "probe"
 _PROBE: Final = b"Rucket was here." * 256
 _DEVICE_ID_SIZE_BYTES: Final = 8
-FILE_SYSTEM_ENTRIES: Final = frozenset({"lost+found"})
-_UNREGISTERED_DEVICE_ENTRIES: Final = FILE_SYSTEM_ENTRIES | {IDENTITY_NAME}
 
 _logger = logging.getLogger(__name__)
 
@@ -350,7 +350,7 @@ class _Preparation:
             known is None and self._previous_registry and self._previous_registry[0].device_id
         ):  # A registry exists.
             may_predate_restore = bool(
-                set(self._disk.list_directory(path)) - _UNREGISTERED_DEVICE_ENTRIES
+                set(self._disk.list_directory(path, layout.DEVICE)) - {IDENTITY_NAME}
             )
         if may_predate_restore and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
@@ -392,22 +392,23 @@ class _Preparation:
         """Raises if a directory cannot become a device."""
         is_default = path == self._paths.default_device
         try:
-            found = set(self._list_and_check_writable(path)) - FILE_SYSTEM_ENTRIES
+            found = self._list_and_check_writable(path)
         except (DeviceError, StorageFullError) as error:
             raise _unusable(path, error) from error
         # A restore leaves blobs in the default device, and the first start creates its identity.
         if found and not is_default:
             raise DataDirectoryError(
                 f"the new device {path} isn't empty. Specify an empty directory in storage.devices"
+                f", or move {found[0]!r} and any other content elsewhere"
             )
 
     def _list_and_check_writable(self, path: str) -> list[str]:
-        """Lists a directory and checks that it is writable.
+        """Lists a directory's content and checks that the directory is writable.
 
         For a missing directory, checks the nearest existing parent and returns an empty list.
         """
         try:
-            names = self._disk.list_directory(path)
+            names = list_content(self._disk, path, layout.DEVICE)
         except FileNotFoundError:
             parent = posixpath.dirname(path)
             if parent != path:
@@ -483,7 +484,7 @@ class _Preparation:
 
     def _exists(self, path: str) -> bool:
         try:
-            self._disk.list_directory(path)
+            self._disk.list_directory(path, layout.DEVICE)
         except FileNotFoundError:
             return False
         return True

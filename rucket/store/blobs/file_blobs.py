@@ -24,8 +24,9 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
-from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.model.names import BlobId
 from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 from rucket.store.blobs.blob_file_format import (
     BLOCK_SIZE_BYTES,
@@ -154,7 +155,7 @@ class FileBlobs(DeviceBlobStore):
     def has_foreign_blobs(self) -> bool:
         """Returns whether this device has ever stored a blob whose ID refers to another device."""
         try:
-            return _FOREIGN in self._disk.list_directory(self._directory)
+            return _FOREIGN in self._disk.list_directory(self._directory, layout.DEVICE)
         except (DeviceError, FileNotFoundError):
             return False
 
@@ -237,7 +238,7 @@ class FileBlobs(DeviceBlobStore):
 
         The result is sorted by prefix.
         """
-        present = self._disk.list_directory(self._directory)
+        present = self._disk.list_directory(self._directory, layout.DEVICE)
         prefixes = []
         if _FILES in present:
             files = posixpath.join(self._directory, _FILES)
@@ -245,9 +246,8 @@ class FileBlobs(DeviceBlobStore):
             prefixes += [(bytes([kind, self._device_number]), files) for kind in BlobKind]
         if _FOREIGN in present:
             foreign = posixpath.join(self._directory, _FOREIGN)
-            for name in self._disk.list_directory(foreign):
-                with suppress(ValueError):  # Rucket did not create this directory.
-                    prefixes.append((bytes.fromhex(name), posixpath.join(foreign, name)))
+            for name in self._disk.list_directory(foreign, layout.FOREIGN_BLOBS):
+                prefixes.append((bytes.fromhex(name), posixpath.join(foreign, name)))
         return sorted(prefixes)
 
     def _subdirectories(self, directory: str) -> list[tuple[int, str]]:
@@ -255,22 +255,12 @@ class FileBlobs(DeviceBlobStore):
 
         A subdirectory holds the blobs whose IDs have that number as their third byte.
         """
-        names = self._disk.list_directory(directory)
-        return [
-            (_DIRECTORY_NUMBERS[name], f"{directory}/{name}")
-            for name in names
-            if name in _DIRECTORY_NUMBERS
-        ]
+        names = self._disk.list_directory(directory, layout.BLOB_SHARDS)
+        return [(_DIRECTORY_NUMBERS[name], f"{directory}/{name}") for name in names]
 
     def _ids_in(self, subdirectory: str, name_prefix: str) -> list[BlobId]:
-        found = []
-        for name in self._disk.list_directory(subdirectory):
-            if len(name) == 2 * ID_SIZE_BYTES and name.startswith(name_prefix):
-                try:
-                    found.append(BlobId(bytes.fromhex(name)))
-                except ValueError:
-                    continue  # Rucket did not create this file.
-        return found
+        names = self._disk.list_directory(subdirectory, layout.BLOB_FILES)
+        return [BlobId(bytes.fromhex(name)) for name in names if name.startswith(name_prefix)]
 
 
 class FileBlobWriter(BlobWriter):

@@ -17,8 +17,9 @@ import posixpath
 from typing import TYPE_CHECKING
 
 from rucket import removal
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
-from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.small_documents import list_directory_or_empty, rewrite_file
@@ -50,7 +51,7 @@ class FileQuarantine:
 
     def holds(self, blob_id: BlobId) -> bool:
         """Returns whether a blob is in this quarantine."""
-        return blob_id.hex() in list_directory_or_empty(self._disk, self._directory)
+        return blob_id in self.blob_ids()
 
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
         """Durably moves a blob into quarantine and stores the JSON `report` beside it.
@@ -70,12 +71,8 @@ class FileQuarantine:
 
     def blob_ids(self) -> list[BlobId]:
         """Returns the blobs in this quarantine."""
-        found = []
-        for name in list_directory_or_empty(self._disk, self._directory):
-            if len(name) == 2 * ID_SIZE_BYTES:
-                with contextlib.suppress(ValueError):  # Rucket did not create this file.
-                    found.append(BlobId(bytes.fromhex(name)))
-        return found
+        names = list_directory_or_empty(self._disk, self._directory, layout.BLOB_FILES)
+        return [BlobId(bytes.fromhex(name)) for name in names]
 
     def has_intact_copy(self, blob_id: BlobId) -> bool:
         """Returns whether the device has a copy of a blob that passes all checksums."""

@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.ports.index import Table
 from rucket.state.rows import applied_position
@@ -216,8 +217,7 @@ def describe_checkpoint(disk: Disk, path: str) -> CheckpointFile:
 def list_checkpoints(disk: Disk, directory: str) -> list[CheckpointFile]:
     """Returns the checkpoints that have an intact header and trailer, oldest first."""
     found: list[CheckpointFile] = []
-    for name in list_directory_or_empty(disk, directory):
-        if name.endswith(SUFFIX):
-            with suppress(FileNotFoundError, CorruptionError, UnknownFormatError):
-                found.append(describe_checkpoint(disk, posixpath.join(directory, name)))
+    for name in list_directory_or_empty(disk, directory, layout.CHECKPOINTS):
+        with suppress(FileNotFoundError, CorruptionError, UnknownFormatError):
+            found.append(describe_checkpoint(disk, posixpath.join(directory, name)))
     return sorted(found, key=lambda checkpoint: checkpoint.position)

@@ -11,10 +11,9 @@ import logging
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, StorageFullError, UnknownFormatError
 from rucket.store.checkpoints.files import (
-    SUFFIX,
-    TEMPORARY_SUFFIX,
     list_checkpoints,
     no_pace,
     verify_checkpoint,
@@ -124,10 +123,9 @@ class CheckpointManager:
                 intact.append(checkpoint)
 
     def _remove_unfinished(self) -> None:
-        for name in self._disk.list_directory(self._directory):
-            if name.endswith(SUFFIX + TEMPORARY_SUFFIX):
-                with contextlib.suppress(FileNotFoundError):
-                    self._disk.remove(posixpath.join(self._directory, name))
+        for name in self._disk.list_directory(self._directory, layout.UNFINISHED_CHECKPOINTS):
+            with contextlib.suppress(FileNotFoundError):
+                self._disk.remove(posixpath.join(self._directory, name))
 
 
 def verify_or_quarantine(disk: Disk, path: str, pace: Pace = no_pace) -> bool:

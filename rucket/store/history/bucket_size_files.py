@@ -6,12 +6,12 @@ downsampled to the resolution used by the charts for each time range.
 
 from __future__ import annotations
 
-import re
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model import layout
 from rucket.ports.monitoring import RANGES, BucketSize
 from rucket.store.history.records import RecordFormat, open_for_writing
 from rucket.store.small_documents import list_directory_or_empty, replace_small_file
@@ -26,7 +26,6 @@ RECORD_COUNT_MAX: Final = 800
 """The record count at which a file is downsampled. At most 680 records remain afterwards."""
 
 _FORMAT: Final = RecordFormat(len(BucketSize.__struct_fields__))
-_NAME: Final = re.compile(r"(\d+)\.v1")
 _RETAINED_RANGES: Final = tuple(RANGES[name] for name in ("24h", "7d", "30d"))
 _EMPTY: Final = (0, 0, 0)
 
@@ -68,10 +67,10 @@ class BucketSizeFiles:
 
     def _read_last(self) -> dict[int, tuple[int, ...]]:
         last = {}
-        for name in list_directory_or_empty(self._disk, self._directory):
-            if found := _NAME.fullmatch(name):
-                sizes = self.read(int(found[1]))
-                last[int(found[1])] = _values(sizes[-1]) if sizes else ()
+        for name in list_directory_or_empty(self._disk, self._directory, layout.BUCKET_SIZES):
+            bucket_id = int(name.partition(".")[0])
+            sizes = self.read(bucket_id)
+            last[bucket_id] = _values(sizes[-1]) if sizes else ()
         return last
 
     def _append(self, bucket_id: int, size: BucketSize) -> None:

@@ -18,6 +18,7 @@ import posixpath
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError
 
 if TYPE_CHECKING:
@@ -49,7 +50,7 @@ def replace_index(disk: Disk, index_path: str) -> None:
     """
     directory = posixpath.dirname(index_path)
     unfinished = staging_path(index_path)
-    if posixpath.basename(unfinished) + "-wal" in disk.list_directory(directory):
+    if posixpath.basename(unfinished) + "-wal" in disk.list_directory(directory, layout.INDEX):
         raise CorruptionError(unfinished, "SQLite's WAL file still exists next to the database")
     with closing(disk.open(unfinished)) as file:
         file.sync_data()
@@ -61,7 +62,7 @@ def finish_replacement(disk: Disk, index_path: str) -> None:
     """Completes an interrupted `replace_index`, if any. The server must not be running."""
     directory = posixpath.dirname(index_path)
     try:
-        names = disk.list_directory(directory)
+        names = disk.list_directory(directory, layout.INDEX)
     except FileNotFoundError:
         return
     finished = posixpath.join(directory, _FINISHED)

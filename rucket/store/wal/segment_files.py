@@ -7,6 +7,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rucket.model import layout
 from rucket.model.errors import OperatingError, StorageFullError
 from rucket.store.reserve import free_beyond_reserve
 from rucket.store.small_documents import list_directory_or_empty
@@ -55,7 +56,7 @@ def segment_number_of(name: str) -> int:
 
 def segment_names(disk: Disk, directory: str) -> list[str]:
     """Returns the segment names in order, or an empty list if the directory is missing."""
-    return [name for name in list_directory_or_empty(disk, directory) if name.endswith(SUFFIX)]
+    return list_directory_or_empty(disk, directory, layout.LOG_SEGMENTS)
 
 
 def read_segment_bytes(disk: Disk, path: str, size_bytes: int | None = None) -> bytes:
@@ -88,11 +89,11 @@ class SegmentFiles:
         Returns the names of all segments, in order.
         """
         self._disk.make_directory(self._directory)
-        names = self._disk.list_directory(self._directory)
+        names = self._disk.list_directory(self._directory, layout.LOG)
         for name in names:
-            if name.endswith(_TEMPORARY_SUFFIX):
+            if layout.SPARE_SEGMENTS.has_file(name):
                 self._disk.remove(self.path(name))
-        return [name for name in names if name.endswith(SUFFIX)]
+        return [name for name in names if layout.LOG_SEGMENTS.has_file(name)]
 
     def path(self, name: str) -> str:
         """Returns the path of a file in the WAL directory."""

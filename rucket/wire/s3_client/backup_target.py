@@ -8,7 +8,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, TypeVar
 
 from rucket.model.errors import BackupTargetError, S3Error
-from rucket.ports.backup_target import BLOBS, ListedFile
+from rucket.ports.backup_target import BLOBS, ListedFile, folder_layout
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
 from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Location
 from rucket.wire.s3_client.backup_lock import PERIOD_S, S3BackupLock
@@ -144,8 +144,8 @@ class S3BackupTarget:
                 page = parse_document(body, "ListBucketResult", RESPONSE_SIZE_BYTES_MAX)
                 entries = [_entry(each) for each in page.children_named("Contents")]
                 for key, size_bytes in entries:
-                    # Some tools create an empty object for each folder.
-                    if key.startswith(prefix) and not key.endswith("/"):
+                    parent, _, name = key.removeprefix(self._prefix).rpartition("/")
+                    if key.startswith(prefix) and folder_layout(parent).has_file(name):
                         yield ListedFile(key.removeprefix(self._prefix), size_bytes)
                 last = max((key for key, _ in entries), default="")
                 fields = {each.name: each.text for each in page.children}

@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.daemon.membership.cluster_nodes import KnownCluster
+    from rucket.model.layout import Layout
     from rucket.ports.blobs import Blobs
     from rucket.ports.cluster import NodeReport
     from rucket.ports.log import LogEntry
@@ -113,9 +114,9 @@ class _SparseDisk(BreakableDisk):
         super().__init__(world.machine.device.attach(process), world.device_faults)
         self._names = world.machine.device.names
 
-    def list_directory(self, path: str) -> list[str]:
+    def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
         """See `Disk.list_directory`."""
-        names = super().list_directory(path)
+        names = super().list_directory(path, layout)
         if path.endswith("/files"):
             return [name for name in names if self._names.list_directory(f"{path}/{name}")]
         return names

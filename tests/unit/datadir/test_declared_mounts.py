@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rucket.disk.os_file import OsFile
+    from rucket.model.layout import Layout
 
 FSTAB = r"""
 # /dev/sdz1 /mnt/comment ext4 defaults 0 2
@@ -62,9 +63,9 @@ class Machine(OsDisk):
         """See `Disk.open`."""
         return super().open(f"{self.root}{path}", writable=writable)
 
-    def list_directory(self, path: str) -> list[str]:
+    def list_directory(self, path: str, layout: Layout | None = None) -> list[str]:
         """See `Disk.list_directory`."""
-        return super().list_directory(f"{self.root}{path}")
+        return super().list_directory(f"{self.root}{path}", layout)
 
 
 @pytest.fixture

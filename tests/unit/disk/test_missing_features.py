@@ -70,7 +70,7 @@ def test_concurrent_writers_and_listings_never_replace_or_lose_a_file(disk, tmp_
 
 
 def test_a_listing_deletes_the_file_of_a_crashed_process(disk, tmp_path):
-    (tmp_path / f"{PREFIX}0").write_bytes(b"partial")
+    (tmp_path / f"{PREFIX}{0:024}").write_bytes(b"partial")
 
     assert disk.list_directory(str(tmp_path)) == []
     assert list(tmp_path.iterdir()) == []
@@ -79,10 +79,10 @@ def test_a_listing_deletes_the_file_of_a_crashed_process(disk, tmp_path):
 def test_the_platform_recognizes_temporary_files(tmp_path):
     data = tmp_path / "data"
     data.mkdir()
-    (data / f"{PREFIX}0").touch()
+    (data / f"{PREFIX}{0:024}").touch()
     assert data_directories.content_of(str(data)) == data_directories.EMPTY
     (data / "keys").mkdir()
-    (data / "keys" / f"{PREFIX}1").touch()
+    (data / "keys" / f"{PREFIX}{1:024}").touch()
 
     data_directories.delete(data)
 

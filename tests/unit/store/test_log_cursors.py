@@ -35,13 +35,13 @@ def test_a_cursor_is_where_it_was_left(tmp_path: Path) -> None:
 
     for position in (0, 17, 2**63):
         cursors.save("events", position)
-    cursors.save("other", 5)
+    cursors.save("copies", 5)
 
     assert LogCursors(OsDisk(), str(tmp_path / "cursors")).load("events") == 2**63
-    assert cursors.names() == ["events", "other"]
+    assert cursors.names() == ["copies", "events"]
     cursors.remove("events")
     cursors.remove("events")
-    assert cursors.names() == ["other"]
+    assert cursors.names() == ["copies"]
 
 
 @pytest.mark.parametrize(
@@ -70,13 +70,13 @@ def test_the_log_is_kept_for_the_last_consumer_but_not_for_ever(tmp_path: Path) 
     needed = CursorLogRetention(cursors, log, 1000)
     assert needed.first_needed() is None
 
-    cursors.save("a", 10)
-    cursors.save("b", 7)
+    cursors.save("copies", 10)
+    cursors.save("events", 7)
     assert needed.first_needed() == 8
     log.first = 9
     assert needed.first_needed() == 9
     log.first = 2
-    (tmp_path / "a.json").write_bytes(b"damaged")
+    (tmp_path / "copies.json").write_bytes(b"damaged")
     assert needed.first_needed() == 2
 
 

@@ -29,7 +29,7 @@ _PROCESS = """
 import sys, time
 from rucket.disk.os_disk import OsDisk
 from rucket.store.watermark_files import WatermarkFile
-WatermarkFile(OsDisk(), sys.argv[1], "other").publish(7)
+WatermarkFile(OsDisk(), sys.argv[1], "backup-0123456789abcdef").publish(7)
 print("published", flush=True)
 time.sleep(600)
 """
@@ -46,7 +46,7 @@ def leases(tmp_path: Path, clock: FakeClock) -> WatermarkFiles:
 
 
 def _lease(tmp_path: Path, name: str) -> WatermarkFile:
-    return WatermarkFile(OsDisk(), str(tmp_path / "leases"), name)
+    return WatermarkFile(OsDisk(), str(tmp_path / "leases"), f"gateway-{name.encode().hex():0>16}")
 
 
 def test_the_lowest_floor_of_all_counts(tmp_path: Path, leases: WatermarkFiles) -> None:
@@ -118,7 +118,7 @@ def test_a_lease_caught_while_it_is_written_holds_everything(
     """Until it can be read."""
     lease = _lease(tmp_path, "one")
     lease.publish(30)
-    path = tmp_path / "leases/one"
+    (path,) = (tmp_path / "leases").iterdir()
     whole = path.read_bytes()
     path.write_bytes(whole[:10])
     assert leases.lowest_watermark_hlc() == 0

@@ -10,9 +10,9 @@ A mirror is identified by the prefix that the IDs of its blobs share.
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
+from rucket.model import layout
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_format import segment_id_of
 from rucket.store.small_documents import list_directory_or_empty
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
 
 _MIRRORS: Final = "mirrors"
-_DEVICE_NAME: Final = re.compile(r"[0-9a-f]{2}")
-_MIRROR_NAME: Final = re.compile(r"([0-9a-f]{12})\.mirror")
 
 
 class MirrorDirectory:
@@ -56,14 +54,14 @@ class MirrorDirectory:
 
     def was_used(self) -> bool:
         """Returns whether the device has ever had a mirror."""
-        return bool(list_directory_or_empty(self._disk, self._mirrors))
+        return bool(list_directory_or_empty(self._disk, self._mirrors, layout.MIRROR_DEVICES))
 
     def prefixes(self) -> list[bytes]:
         """Returns the ID prefixes of all mirrors, in order."""
         return [
-            packed_id_prefix(int(device, 16), bytes.fromhex(match[1]))
-            for device in list_directory_or_empty(self._disk, self._mirrors)
-            if _DEVICE_NAME.fullmatch(device)
-            for name in list_directory_or_empty(self._disk, f"{self._mirrors}/{device}")
-            if (match := _MIRROR_NAME.fullmatch(name))
+            packed_id_prefix(int(device, 16), bytes.fromhex(name.partition(".")[0]))
+            for device in list_directory_or_empty(self._disk, self._mirrors, layout.MIRROR_DEVICES)
+            for name in list_directory_or_empty(
+                self._disk, f"{self._mirrors}/{device}", layout.MIRRORS
+            )
         ]

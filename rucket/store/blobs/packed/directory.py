@@ -11,11 +11,11 @@ from __future__ import annotations
 import posixpath
 from typing import TYPE_CHECKING, Final
 
-from rucket.store.blobs.blob_ids import SEGMENT_ID_SIZE_BYTES
+from rucket.model import layout
 from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rucket.ports.disk import Disk
 
@@ -68,31 +68,22 @@ class PackedDirectory:
         for number in range(_shard_number(first), _DIRECTORY_COUNT):
             # The maps are listed second, because a segment is removed after its map is written.
             found = set(self._segment_ids_in(number))
-            names = list_directory_or_empty(self._disk, self.relocation_directory)
-            found.update(_parse_ids(name for name in names if name.startswith(f"{number:x}")))
+            found.update(
+                each for each in self.relocation_map_ids() if _shard_number(each) == number
+            )
             yield from sorted(segment_id for segment_id in found if segment_id >= first)
 
     def _segment_ids_in(self, number: int) -> list[bytes]:
-        names = list_directory_or_empty(self._disk, self._shard_path(number))
-        return _parse_ids(name.removesuffix(_SUFFIX) for name in names if name.endswith(_SUFFIX))
+        names = list_directory_or_empty(self._disk, self._shard_path(number), layout.SEGMENTS)
+        return [bytes.fromhex(name.removesuffix(_SUFFIX)) for name in names]
 
     def relocation_map_ids(self) -> list[bytes]:
         """Returns the IDs of the segments that have a relocation map, in order."""
-        return _parse_ids(list_directory_or_empty(self._disk, self.relocation_directory))
+        names = list_directory_or_empty(
+            self._disk, self.relocation_directory, layout.RELOCATION_MAPS
+        )
+        return [bytes.fromhex(name) for name in names]
 
 
 def _shard_number(segment_id: bytes) -> int:
     return segment_id[0] >> 4
-
-
-def _parse_ids(names: Iterable[str]) -> list[bytes]:
-    """Parses segment IDs from file names, ignoring unrelated files."""
-    found = []
-    for name in names:
-        try:
-            segment_id = bytes.fromhex(name)
-        except ValueError:
-            continue
-        if len(segment_id) == SEGMENT_ID_SIZE_BYTES and segment_id.hex() == name:
-            found.append(segment_id)
-    return found

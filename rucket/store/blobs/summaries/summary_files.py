@@ -27,6 +27,7 @@ import logging
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
+from rucket.model import layout
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES
 from rucket.store.blobs.read_ahead import ReadAheadFile
@@ -97,12 +98,8 @@ class Summaries:
 
     def file_ids(self) -> set[bytes]:
         """Returns the IDs of the files that have a summary, whether or not it is valid."""
-        found = set()
-        for name in list_directory_or_empty(self._disk, self._directory):
-            with suppress(ValueError):  # Rucket did not create this file.
-                if len(name) == 2 * self._id_size_bytes:
-                    found.add(bytes.fromhex(name))
-        return found
+        names = list_directory_or_empty(self._disk, self._directory, layout.SUMMARIES)
+        return {bytes.fromhex(name) for name in names if len(name) == 2 * self._id_size_bytes}
 
     def load(self, file_id: bytes) -> Summary | None:
         """Returns the summary of a file, or None if the file has no valid summary or is missing."""

@@ -25,6 +25,7 @@ from rucket.store.blobs.packed.segment_writer import SEGMENT_SIZE_BYTES_DEFAULT
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rucket.model.layout import Layout
     from rucket.model.names import BlobId
     from rucket.store.blobs.device_blobs import DeviceBlobs
 
@@ -79,9 +80,9 @@ def directories_read(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     paths: list[str] = []
     list_directory = OsDisk.list_directory
 
-    def counted(disk: OsDisk, path: str) -> list[str]:
+    def counted(disk: OsDisk, path: str, layout: Layout | None = None) -> list[str]:
         paths.append(path)
-        return list_directory(disk, path)
+        return list_directory(disk, path, layout)
 
     monkeypatch.setattr(OsDisk, "list_directory", counted)
     return paths

@@ -179,12 +179,12 @@ def test_files_are_read_whole_or_from_their_beginning() -> None:
 def test_all_names_are_listed_in_order() -> None:
     """Empty truncated pages do not end a listing."""
     target = _target(_Store())
-    names = [f"{number}" for number in range(5)]
+    names = [f"{number:064}" for number in range(5)]
     for name in names:
         target.write(f"rows/{name}", b"rows")
     with target.lock():
-        target.remove("rows/3")
-    assert target.list_names("rows") == ["0", "1", "2", "4"]
+        target.remove(f"rows/{names.pop(3)}")
+    assert target.list_names("rows") == names
     assert target.list_names("backups") == []
 
 
@@ -217,8 +217,10 @@ def test_a_listing_that_cannot_be_completed_is_an_error(pages, reason: str) -> N
 def test_a_listing_without_tokens_continues_after_its_last_key() -> None:
     """Some stores support only `start-after`."""
     store = _Store()
-    store.scripted = iter([_page(["prefix/rows/a"], ""), _page(["prefix/rows/b"], None)])
-    assert _target(store).list_names("rows") == ["a", "b"]
+    store.scripted = iter(
+        [_page([f"prefix/rows/{'a' * 64}"], ""), _page([f"prefix/rows/{'b' * 64}"], None)]
+    )
+    assert _target(store).list_names("rows") == ["a" * 64, "b" * 64]
 
 
 @pytest.mark.parametrize(

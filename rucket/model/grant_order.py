@@ -11,7 +11,7 @@ from rucket.model.records import Hlc, Record, StreamPosition
 EARLIER_ACCESS: Final = "earlier-access"
 """The key in `BucketInfo.configurations` of the replaced settings that requests must still pass.
 
-The document is derived from the held grants of one region, and is never replicated.
+The document is derived from the pending grants of one region, and is never replicated.
 """
 
 
@@ -70,14 +70,14 @@ class GrantOrder(Record, frozen=True):
     resumed_hlc: Hlc = 0
 
 
-class HeldChanges(Record, frozen=True):
-    """The timestamps of the grants that the sender of a batch holds. The receiver holds them too.
+class PendingChanges(Record, frozen=True):
+    """The timestamps of the sender's pending grants, which become pending in the receiver too.
 
     Attributes:
         read_hlc: The sender's applied timestamp when it read the batch.
         waiting: The grants that wait for the region which made them.
         lost: The grants whose earlier changes were lost.
-        indirect: The grants that wait because a third region holds them.
+        indirect: The grants that wait because they are pending in a third region.
         from_hlc, next_hlc: In a batch from the lane, the lists are complete from `from_hlc` until
             before `next_hlc`, which is 0 on the last page.
     """
@@ -90,7 +90,7 @@ class HeldChanges(Record, frozen=True):
     next_hlc: Hlc = 0
 
     def covers(self, hlc: int) -> bool:
-        """Returns whether a batch from the lane would list a held grant with this timestamp."""
+        """Returns whether a batch from the lane would list a pending grant with this timestamp."""
         return self.from_hlc <= hlc and not 0 < self.next_hlc <= hlc
 
 

@@ -25,7 +25,7 @@ import msgspec
 
 from rucket.model.crc32c import crc32c
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
-from rucket.model.grant_order import GrantOrder, HeldChanges  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.grant_order import GrantOrder, PendingChanges  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -236,7 +236,7 @@ class Batch(Record, frozen=True):
         told_after: an earlier position that the receiver has confirmed. A receiver that no longer
             has that position has lost data, and refuses the batch.
         order: set if the batch overtakes object data (`rucket.service.geo.early_changes`).
-        held: the grants that have not taken effect in the sending region, if there are any.
+        pending: the grants that have not taken effect in the sending region, if there are any.
     """
 
     region: str
@@ -245,7 +245,7 @@ class Batch(Record, frozen=True):
     told: StreamPosition | None = None
     told_after: StreamPosition | None = None
     order: GrantOrder | None = None
-    held: HeldChanges | None = None
+    pending: PendingChanges | None = None
 
 
 @enum.unique

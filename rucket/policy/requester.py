@@ -125,7 +125,7 @@ class Requester:
         limits: Layers that narrow the permissions, such as session policies. In every layer, at
             least one policy must allow a request.
         tags: The principal tags, as pairs of key and value.
-        earlier: The same requester before each grant from another region that is still held. A
+        earlier: The same requester before each pending grant from another region. A
             request must also be allowed for each of these.
     """
 

@@ -78,7 +78,7 @@ from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.delivery.audit_outbox import store_record
 from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS
-from rucket.state.grants.holding import reports_progress, update_held_grants
+from rucket.state.grants.ordering import reports_progress, update_pending_grants
 from rucket.state.master_key_usage import count_changes, counted_tables
 from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
@@ -161,7 +161,7 @@ def apply_entries(
 
 def _update_derived_rows(command: Command, entry: LogEntry, rows: BatchedRows) -> None:
     """Updates the rows that depend on what a command has written to the watched tables."""
-    update_held_grants(command, entry.hlc, dict(rows.replaced_watched), rows)
+    update_pending_grants(command, entry.hlc, dict(rows.replaced_watched), rows)
     advance_epoch(rows, rows.watched_writes, entry.hlc, KINDS)
     rows.watched_writes.clear()
     rows.replaced_watched.clear()

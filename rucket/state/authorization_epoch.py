@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 AUTHORIZATION_EPOCH: Final = b"authorization_epoch"
-HELD_GRANT_PREFIX: Final = b"held-grant/"
+PENDING_GRANT_PREFIX: Final = b"held-grant/"
 
 WATCHED_TABLES: Final = frozenset(
     {
@@ -100,7 +100,7 @@ def _describes_membership(table: Table, key: bytes) -> bool:
 
 def _affects_authorization(table: Table, key: bytes, kinds: Mapping[int, EntityKind[Any]]) -> bool:
     if table is Table.META:
-        return key == CLUSTER_VERSION or key.startswith(HELD_GRANT_PREFIX)
+        return key == CLUSTER_VERSION or key.startswith(PENDING_GRANT_PREFIX)
     if table is Table.ENTITIES and key:
         return kinds[key_of_entity_row(key).kind].affects_authorization
     return True

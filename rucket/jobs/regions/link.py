@@ -56,14 +56,14 @@ class Link:
         self._paused_at_s = math.inf
 
     @property
-    def holds_grants(self) -> bool:
+    def orders_grants(self) -> bool:
         """Whether the other region keeps a grant out of effect until earlier changes arrive."""
         local_version = self.ports.gateway.index.read(cluster_version)
         return min(local_version, self.handshakes.peer_version) >= RESTRICTIONS_VERSION
 
     def in_order(self, batch: Batch) -> Batch:
         """Returns the batch to send. Each version carries the current state of its bucket."""
-        return batch if self.holds_grants else without_later_grants(batch, self.delivered_hlc)
+        return batch if self.orders_grants else without_later_grants(batch, self.delivered_hlc)
 
     def begin_step(self) -> None:
         """Records that the stream's job is running."""

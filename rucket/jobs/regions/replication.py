@@ -501,7 +501,7 @@ class RegionStream:
         is_announced = False
         has_settings = not all(isinstance(each, VersionChange | RemovalChange) for each in changes)
         if self._wait_for_lane is not None and has_settings:
-            is_announced = await self._wait_for_lane() and self._link.holds_grants
+            is_announced = await self._wait_for_lane() and self._link.orders_grants
         try:
             prepared = await self._prepare(changes, is_scan=False)
         except (RegionRejectedError, RegionUnreachableError) as error:

@@ -20,8 +20,8 @@ These rules determine whether the requester's account has access. `apply_request
 evaluates the identity-based policies, the permissions boundary and the session policies. It does
 the same for trust policies and for actions that have no resource-based policy.
 
-While a grant from another region is held, a request must also pass the permissions that the grant
-replaced (`rucket.state.grants.holding`).
+While a grant from another region is pending, a request must also pass the permissions that the
+grant replaced (`rucket.state.grants.ordering`).
 
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".

@@ -1,6 +1,6 @@
-"""The earlier states of a bucket and a requester, which apply while a grant is held.
+"""The earlier states of a bucket and a requester, which apply while a grant is pending.
 
-See `rucket.state.grants.holding`.
+See `rucket.state.grants.ordering`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgspec
 from rucket.model.configurations import POLICY
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.service.authorization.principal_keys import principal_values
-from rucket.state.grants.holding import EARLIER_ACCESS_CODEC
+from rucket.state.grants.ordering import EARLIER_ACCESS_CODEC
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,9 +1,9 @@
 """Selects the parts of a batch that may overtake object data.
 
-A receiver of cluster version 7 merges identities and bucket settings whole, because it holds their
-grants (`rucket.state.grants.holding`). It takes only the restricting part of a version's ACL and
-locks. A receiver of an earlier release cannot tell these apart, so the sender leaves out everything
-that is not a revocation. In both cases, the replication stream delivers the rest later.
+A receiver of cluster version 7 merges identities and bucket settings whole, because it keeps their
+grants pending (`rucket.state.grants.ordering`). It takes only the restricting part of a version's
+ACL and locks. A receiver of an earlier release cannot tell these apart, so the sender leaves out
+everything that is not a revocation. In both cases, the replication stream delivers the rest later.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ async def receive_early_changes(
 ) -> BatchResponse:
     """Merges a batch that overtakes object data. What is left out counts as taken."""
     assert batch.order is not None, "the batch comes from the restriction lane"
-    # The report comes first, so that a grant that overtakes nothing is never held.
+    # The report comes first, so that a grant that overtakes nothing is never pending.
     is_reliable = await record_progress(context, batch.region, batch.order)
     cleared = frozenset(batch.order.cleared if is_reliable else ())
 

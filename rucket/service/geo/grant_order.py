@@ -1,6 +1,6 @@
-"""Reports and records how far object changes have arrived, which releases held grants.
+"""Reports and records how far object changes have arrived, which releases pending grants.
 
-See `rucket.state.grants.holding`.
+See `rucket.state.grants.ordering`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgspec
 
 from rucket.model.configurations import PLACEMENT
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
-from rucket.model.grant_order import DeliveryProgress, GrantOrder, HeldChanges
+from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingChanges
 from rucket.model.hlc import physical_ms_of
 from rucket.model.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import committed, new_commit_id
@@ -21,15 +21,15 @@ from rucket.service.geo.pending import pending_versions
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.grants.held_grants import (
+from rucket.state.grants.pending_grants import (
     PROGRESS,
     PROGRESS_STREAM,
     RELAY_STREAM,
-    RELAYED_HOLD,
-    RelayedHold,
-    held_grants,
+    RELAYED_GRANT,
+    RelayedGrant,
+    pending_grants,
     relay_key,
-    relayed_holds,
+    relayed_grants,
     reported_progress,
 )
 from rucket.state.rows import applied_position
@@ -117,7 +117,7 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         if cluster_version(snapshot) < RESTRICTIONS_VERSION:
             return False
         # Only the lane checks that its region still has the changes for which grants wait.
-        may_advance = bool(order.read_hlc) or not held_grants(snapshot, 1)
+        may_advance = bool(order.read_hlc) or not pending_grants(snapshot, 1)
     if stored is not None and stored.is_final:
         stored = await _record_loss(context, region, stored, stored.resumed_hlc)
     elif stored is not None and order.lost and order.lost == stored.claimed:
@@ -151,33 +151,35 @@ async def _record_loss(
     return remaining
 
 
-async def record_relayed_holds(context: ServiceContext, batch: Batch) -> None:
-    """Records which grants the sender holds. This must precede the merge of its batch."""
+async def record_relayed_grants(context: ServiceContext, batch: Batch) -> None:
+    """Records the sender's pending grants. This must precede the merge of its batch."""
     lane_hlc = 0 if batch.order is None else batch.order.read_hlc
-    if batch.held is None and not lane_hlc:
+    if batch.pending is None and not lane_hlc:
         return
     with context.index.snapshot() as snapshot:
         if cluster_version(snapshot) < RESTRICTIONS_VERSION:
             return
-        relays = relayed_holds(snapshot)
+        relays = relayed_grants(snapshot)
     stored = {hlc: each for (hlc, region), each in relays.items() if region == batch.region}
-    held = batch.held or HeldChanges(0)
+    pending = batch.pending or PendingChanges(0)
     # A backup has no name, and will never report that it has released a grant.
-    listed = dict.fromkeys(held.indirect, RelayedHold(held.read_hlc, is_indirect=True))
-    listed |= dict.fromkeys(held.waiting, RelayedHold(held.read_hlc, is_lost=not batch.region))
-    listed |= dict.fromkeys(held.lost, RelayedHold(held.read_hlc, is_lost=True))
+    listed = dict.fromkeys(pending.indirect, RelayedGrant(pending.read_hlc, is_indirect=True))
+    listed |= dict.fromkeys(
+        pending.waiting, RelayedGrant(pending.read_hlc, is_lost=not batch.region)
+    )
+    listed |= dict.fromkeys(pending.lost, RelayedGrant(pending.read_hlc, is_lost=True))
     notes = [
-        StreamNote(relay_key(hlc, batch.region), RELAYED_HOLD.encode(each))
+        StreamNote(relay_key(hlc, batch.region), RELAYED_GRANT.encode(each))
         for hlc, each in listed.items()
         if hlc not in stored
         or each.is_lost > stored[hlc].is_lost
         or each.is_indirect < stored[hlc].is_indirect
     ]
-    # Only the lane's batches arrive in order, so no other batch ends a hold.
+    # Only the lane's batches arrive in order, so no other batch ends a relayed grant.
     notes += [
         StreamNote(relay_key(hlc, batch.region), None)
         for hlc, each in stored.items()
-        if hlc not in listed and held.covers(hlc) and each.read_hlc < lane_hlc
+        if hlc not in listed and pending.covers(hlc) and each.read_hlc < lane_hlc
     ]
     await _commit(context, *notes, stream=RELAY_STREAM)
 
@@ -185,7 +187,7 @@ async def record_relayed_holds(context: ServiceContext, batch: Batch) -> None:
 def lost_grant_holds(snapshot: Snapshot) -> list[Hold]:
     """Describes the oldest grants whose earlier changes were lost."""
     holds = Holds()
-    for grant in held_grants(snapshot, _LISTED_MAX).values():
+    for grant in pending_grants(snapshot, _LISTED_MAX).values():
         if lost := [each.hlc for each in grant.awaited if each.is_lost]:
             subject = f"bucket {grant.bucket}" if grant.bucket else "users, keys or roles"
             time = datetime.fromtimestamp(physical_ms_of(lost[0]) // 1000, UTC)
@@ -199,14 +201,14 @@ def lost_grant_holds(snapshot: Snapshot) -> list[Hold]:
 
 
 def grants_waiting_for(snapshot: Snapshot, region: str) -> list[Hold]:
-    """Describes the oldest held grants that wait for object changes from a region."""
+    """Describes the oldest pending grants that wait for object changes from a region."""
     holds, progress = Holds(), reported_progress(snapshot).get(region)
-    for grant in held_grants(snapshot, HOLDS_PER_JOB_MAX).values():
+    for grant in pending_grants(snapshot, HOLDS_PER_JOB_MAX).values():
         if any(
             each.region == region
             if each.region
             else (progress is not None and progress.complete_hlc(grant.bucket) < each.hlc)
-            or (each.hlc, region) in relayed_holds(snapshot, each.hlc)
+            or (each.hlc, region) in relayed_grants(snapshot, each.hlc)
             for each in grant.awaited
             if not each.is_lost
         ):
@@ -223,9 +225,9 @@ async def forget_removed_regions(context: ServiceContext) -> None:
         return  # The `[geo]` settings are missing, and replication may resume.
     notes = [
         StreamNote(
-            relay_key(hlc, name), RELAYED_HOLD.encode(RelayedHold(each.read_hlc, is_lost=True))
+            relay_key(hlc, name), RELAYED_GRANT.encode(RelayedGrant(each.read_hlc, is_lost=True))
         )
-        for (hlc, name), each in context.index.read(relayed_holds).items()
+        for (hlc, name), each in context.index.read(relayed_grants).items()
         if name not in settings.other_regions and not each.is_lost
     ]
     await _commit(context, *notes, stream=RELAY_STREAM)

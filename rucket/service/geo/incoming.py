@@ -45,7 +45,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.admission import admit_changes
 from rucket.service.geo.early_changes import receive_early_changes
-from rucket.service.geo.grant_order import record_relayed_holds
+from rucket.service.geo.grant_order import record_relayed_grants
 from rucket.service.geo.move_guard import must_keep_source
 from rucket.service.geo.received_data import store_received, store_streams
 from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
@@ -125,7 +125,7 @@ class IncomingChanges:
             OperatingError: A local failure occurred, such as a full disk.
         """
         context = self._context
-        await record_relayed_holds(context, batch)
+        await record_relayed_grants(context, batch)
         if batch.order is not None:
             return await receive_early_changes(context, batch, self.apply)
         admitted = await context.index.look_up(

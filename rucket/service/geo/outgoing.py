@@ -55,7 +55,7 @@ from rucket.state.changes import (
     find_removal,
 )
 from rucket.state.entities import find_entity
-from rucket.state.grants.held_lists import held_changes
+from rucket.state.grants.pending_lists import pending_changes
 from rucket.state.iam.kinds import entities_to_replicate
 from rucket.state.iam.user_facts import DELETION, stored_facts
 from rucket.state.object_versions import name_of
@@ -173,7 +173,7 @@ class OutgoingBatch(NamedTuple):
         assert content is not None, "delete markers have no data"
         bucket = self.batch.buckets[sent.bucket]
         version = msgspec.structs.replace(sent, bucket=0, data=None)
-        batch = Batch(self.batch.region, (bucket,), (version,), held=self.batch.held)
+        batch = Batch(self.batch.region, (bucket,), (version,), pending=self.batch.pending)
         return LargeVersion(batch, content)
 
 
@@ -218,8 +218,8 @@ class OutgoingChanges:
         Args:
             data_size_bytes_max: The largest body to include. The default is `SMALL_SIZE_BYTES_MAX`.
                 Such bodies count toward the size of the batch even if they are left out.
-            lane_page_hlc: Set by the restriction lane if the other region can hold grants. It is
-                the start of the batch's page of held grants.
+            lane_page_hlc: Set by the restriction lane if the other region can order grants. It is
+                the start of the batch's page of pending grants.
         """
         if data_size_bytes_max is None:
             data_size_bytes_max = SMALL_SIZE_BYTES_MAX
@@ -243,7 +243,7 @@ class OutgoingChanges:
                 if builder.size_bytes > BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
                     break
             buckets = tuple(builder.buckets.values())
-            held = held_changes(
+            pending = pending_changes(
                 snapshot,
                 buckets,
                 builder.sent,
@@ -261,7 +261,7 @@ class OutgoingChanges:
             if message is not None:
                 included[index] = message
         return OutgoingBatch(
-            Batch(self._region, buckets, tuple(included.values()), held=held),
+            Batch(self._region, buckets, tuple(included.values()), pending=pending),
             [builder.contents[index] for index in included],
             [builder.sources[index] for index in included],
             count,

@@ -1,6 +1,6 @@
-"""Repeats a lookup of identities in the states that held grants have replaced.
+"""Repeats a lookup of identities in the states that pending grants have replaced.
 
-See `rucket.state.grants.holding`.
+See `rucket.state.grants.ordering`.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing_extensions import override
 
 from rucket.model.errors import AccessDenied
 from rucket.ports.index import IndexReader
-from rucket.state.grants.earlier_rows import EarlierRows, HeldRows
-from rucket.state.grants.holding import EARLIER_STATES_MAX
+from rucket.state.grants.earlier_rows import EarlierRows, ReplacedRows
+from rucket.state.grants.ordering import EARLIER_STATES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -42,20 +42,20 @@ def in_earlier_states(
     """Returns the results of `find` in each earlier state, which is usually an empty list.
 
     Raises:
-        AccessDenied: So many held grants affect the result that they cannot all be checked.
+        AccessDenied: So many pending grants affect the result that they cannot all be checked.
     """
     if isinstance(snapshot, EarlierRows):
         return []
-    held = context.identities.get(snapshot, "held-rows", HeldRows)
+    replaced = context.identities.get(snapshot, "replaced-rows", ReplacedRows)
     results: list[T] = []
-    number = held.count or None
+    number = replaced.count or None
     while number is not None:
         if len(results) > 4 * EARLIER_STATES_MAX:
             raise AccessDenied(
                 "Many changes to these permissions are still waiting for replication from another "
                 "region. Try again later."
             )
-        rows = EarlierRows(snapshot, held, number)
+        rows = EarlierRows(snapshot, replaced, number)
         # The new context has an empty cache, so every row that matters is read.
         results.append(find(replace(context, index=_EarlierIndex(rows))))
         number = rows.previous

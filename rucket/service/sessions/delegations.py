@@ -84,7 +84,7 @@ def delegation_of_role(role: Requester, session_name: str) -> Delegation:
 def delegated_access(context: ServiceContext, delegation: Delegation) -> Access | None:
     """Returns an `Access` without an action, or None if the identity is deleted or disabled.
 
-    The result is also None while the grant that creates or enables the identity is held.
+    The result is also None while the grant that creates or enables the identity is pending.
     """
     now_ms = context.clock.wall_ms()
     find = partial(_requester, delegation=delegation, now_ms=now_ms)

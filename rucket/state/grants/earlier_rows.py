@@ -1,4 +1,4 @@
-"""Shows users, keys and IAM records as they were before held grants were merged. No I/O."""
+"""Shows users, keys and IAM records as they were before pending grants were merged. No I/O."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from typing_extensions import override
 
 from rucket.ports.index import Snapshot, Table
-from rucket.state.grants.held_grants import held_grants
+from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.iam.user_facts import stored_facts, with_facts
 from rucket.state.rows import USER
 from rucket.state.users.user_view import is_converted
@@ -17,16 +17,16 @@ if TYPE_CHECKING:
     from rucket.ports.index import FullRow, Row
 
 
-class HeldRows:
-    """The earlier values of the identity rows. The held grants are numbered from 0, oldest first.
+class ReplacedRows:
+    """The earlier values of the identity rows. The pending grants are numbered from 0, oldest first.
 
     Attributes:
-        count: The number of held grants that affect identities.
+        count: The number of pending grants that affect identities.
         values: For each row, the number of each grant that replaced it and the replaced value.
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
-        grants = [grant for grant in held_grants(snapshot).values() if grant.rows]
+        grants = [grant for grant in pending_grants(snapshot).values() if grant.rows]
         self.count = len(grants)
         self.values: dict[tuple[Table, bytes], list[tuple[int, bytes | None]]] = {}
         for number, grant in enumerate(grants):
@@ -42,16 +42,16 @@ class HeldRows:
 
 
 class EarlierRows(Snapshot):
-    """A snapshot without the held grants from `number` on, in which nothing appears to be held.
+    """A snapshot without the pending grants from `number` on, in which no grant is pending.
 
     Attributes:
         previous: The newest earlier grant that replaced any row that has been read, or None. The
             states in between look the same to this reader, so they need not be checked.
     """
 
-    def __init__(self, snapshot: Snapshot, held: HeldRows, number: int) -> None:
+    def __init__(self, snapshot: Snapshot, replaced: ReplacedRows, number: int) -> None:
         self._snapshot = snapshot
-        self._held = held
+        self._replaced = replaced
         self._number = number
         self.previous: int | None = None
 
@@ -66,7 +66,7 @@ class EarlierRows(Snapshot):
         return value
 
     def _stored(self, table: Table, key: bytes) -> bytes | None:
-        for number, value in self._held.values.get((table, key), ()):
+        for number, value in self._replaced.values.get((table, key), ()):
             if number >= self._number:
                 return value
             self.previous = max(number, self.previous or 0)
@@ -76,7 +76,7 @@ class EarlierRows(Snapshot):
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         if table is Table.META:
             return []
-        keys = self._held.keys_between(table, start, stop)
+        keys = self._replaced.keys_between(table, start, stop)
         stored = self._snapshot.scan(table, start, stop, min(limit, 2**62) + len(keys))
         rows: dict[bytes, bytes | None] = dict(stored)
         rows |= {key: self._stored(table, key) for key in keys}

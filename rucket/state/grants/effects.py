@@ -1,7 +1,7 @@
 """Classifies how each replicated setting can change what a request may do. No I/O.
 
-A change that may grant something is held until the earlier changes in its scope have arrived
-(`rucket.state.grants.holding`). A region of an earlier release cannot hold anything, so it receives
+A change that may grant something is pending until the earlier changes in its scope have arrived
+(`rucket.state.grants.ordering`). A region of an earlier release cannot order grants, so it receives
 only revocations ahead of object data (`rucket.service.geo.early_changes`).
 """
 
@@ -114,7 +114,7 @@ ATTRIBUTE_EFFECTS: Final = {
 }
 """The effect of each replicated attribute of a version."""
 
-HELD_DOCUMENTS: Final = tuple(
+ORDERED_DOCUMENTS: Final = tuple(
     name for name, effect in DOCUMENT_EFFECTS.items() if effect not in (Effect.NONE, Effect.EXPIRY)
 )
 """The documents on which the authorization of a request depends."""

@@ -15,7 +15,7 @@ from rucket.ports.index import Table
 from rucket.state import service_keys
 from rucket.state.entities import ENTITY, find_entity
 from rucket.state.grants.effects import may_grant, revokes
-from rucket.state.grants.held_grants import AwaitedChange, held_grants
+from rucket.state.grants.pending_grants import AwaitedChange, pending_grants
 from rucket.state.iam import kinds, user_facts
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.users.user_merging import access_key_changed_hlc
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.model.entities import Entity
     from rucket.model.records import BucketInfo, BucketState
     from rucket.ports.index import Snapshot
-    from rucket.state.grants.held_grants import HeldGrant
+    from rucket.state.grants.pending_grants import PendingGrant
 
 _DELETIONS: Final = (user_facts.DELETION, kinds.DELETED, service_keys.SERVICE_KEY)
 
@@ -47,17 +47,17 @@ def has_lost_grant(snapshot: Snapshot, bucket: BucketInfo, name: str) -> bool:
         grant.bucket == bucket.name
         and name in grant.documents
         and any(each.is_lost for each in grant.awaited)
-        for grant in held_grants(snapshot).values()
+        for grant in pending_grants(snapshot).values()
     )
 
 
 def without_replaced_changes(
-    grant: HeldGrant, lost: Collection[int], snapshot: Snapshot
-) -> HeldGrant:
+    grant: PendingGrant, lost: Collection[int], snapshot: Snapshot
+) -> PendingGrant:
     """Makes a grant wait for the changes that have replaced its lost changes.
 
     Args:
-        lost: The timestamps of the lost changes of all held grants.
+        lost: The timestamps of the lost changes of all pending grants.
     """
     if not any(each.is_lost for each in grant.awaited):
         return grant
@@ -72,7 +72,7 @@ def without_replaced_changes(
     return msgspec.structs.replace(grant, awaited=tuple(awaited[hlc] for hlc in sorted(awaited)))
 
 
-def _current_timestamps(grant: HeldGrant, snapshot: Snapshot) -> set[int]:
+def _current_timestamps(grant: PendingGrant, snapshot: Snapshot) -> set[int]:
     if grant.bucket:
         return document_timestamps(bucket_state(snapshot, grant.bucket), grant.documents)
     timestamps = set()

@@ -29,7 +29,7 @@ from rucket.ports.index import Table, preload
 from rucket.state import rows
 from rucket.state.authorization_epoch import (
     AUTHORIZATION_EPOCH,
-    HELD_GRANT_PREFIX,
+    PENDING_GRANT_PREFIX,
     decode_epoch_row,
 )
 from rucket.state.cluster_version import CLUSTER_VERSION
@@ -141,7 +141,7 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
         return DecodedRow({"name": name}, DECLARED_KEYS.decode(value))
     if key == MASTER_KEY_USAGE:
         return DecodedRow({"name": name}, KEY_USAGE.decode(value))
-    if key.startswith(HELD_GRANT_PREFIX):
+    if key.startswith(PENDING_GRANT_PREFIX):
         # The contents are left out, because they may include sealed secrets.
         return DecodedRow({"name": name}, {"size_bytes": len(value)})
     if key == rows.PLACEMENT:

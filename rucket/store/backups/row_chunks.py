@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.ports.index import Table
-from rucket.state.authorization_epoch import HELD_GRANT_PREFIX
+from rucket.state.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.rows import JOINED_REGION_NAME, REJOIN_STREAM, ordered
 from rucket.store.backups.manifest import RowChunk
 from rucket.store.checkpoints.checkpoint_format import (
@@ -79,11 +79,11 @@ def split_into_chunks(batches: Iterable[list[TableRow]]) -> Iterator[list[TableR
 
 
 def _is_needed_by_restore(row: TableRow) -> bool:
-    """Returns whether a row shows that the backed-up store has had peers, or holds a grant."""
+    """Returns whether a row shows that the backed-up store has had peers, or a pending grant."""
     if row[0] is Table.STREAMS:
         return row[1].startswith(ordered(REJOIN_STREAM))
     return row[0] is Table.META and (
-        row[1] == JOINED_REGION_NAME or row[1].startswith(HELD_GRANT_PREFIX)
+        row[1] == JOINED_REGION_NAME or row[1].startswith(PENDING_GRANT_PREFIX)
     )
 
 

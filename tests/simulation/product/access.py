@@ -11,7 +11,7 @@ import json
 import math
 from dataclasses import dataclass, field
 
-from rucket.state.grants.held_grants import held_grants
+from rucket.state.grants.pending_grants import pending_grants
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.simulation.product.plan import SHARED, Feature
 from tests.simulator.errors import SimulationError
@@ -175,12 +175,12 @@ class AccessClient:
         await self._deployment.gather(self._check_user(region, each) for each in self.users)
 
     def _awaits_operator(self, region, user):
-        """Whether a user or its key was still held in old state, which makes the hold permanent."""
+        """Whether a user or its key was still pending in old state, so that its grant is lost."""
         row_keys = user.name.encode(), user.credentials.access_key_id.encode()
         return self._deployment.has_old_state and any(
             any(each.is_lost for each in grant.awaited)
             and any(row.key in row_keys for row in grant.rows)
-            for grant in held_grants(region.contents.snapshot).values()
+            for grant in pending_grants(region.contents.snapshot).values()
         )
 
     async def _check_user(self, region, user):

@@ -2,7 +2,7 @@
 
 The lane follows the log with its own position, thread and connection, and never carries object
 bytes. It tells the receiver what each change must follow and how far the stream has come, so the
-receiver can apply restrictions at once and hold grants (`rucket.state.grants.holding`).
+receiver can apply restrictions at once and keep grants pending (`rucket.state.grants.ordering`).
 
 The stream still sends every change. The lane therefore skips whatever it cannot deliver for good,
 and only the stream reports the state of the link.
@@ -124,8 +124,9 @@ class RestrictionLane:
     async def wait_until_ahead(self) -> bool:
         """Waits briefly until the lane has sent all current changes to identities and buckets.
 
-        A grant that the stream delivers first is held until the lane's report arrives, so a client
-        would see the new setting a moment before it works. Returns whether the lane is ahead.
+        A grant that the stream delivers first is pending until the lane's report arrives, so a
+        client would see the new setting a moment before it works. Returns whether the lane is
+        ahead.
         """
         context = self._ports.gateway
         applied, _ = context.index.read(applied_position)
@@ -198,19 +199,19 @@ class RestrictionLane:
         """Sends one message if there is any news. Returns whether changes were delivered."""
         ports, queued = self._ports, outbox.peek(_CHANGES_PER_MESSAGE)
         await self._refresh_handshake(outbox)
-        holds_grants = min(local_version, self._peer_version) >= RESTRICTIONS_VERSION
+        orders_grants = min(local_version, self._peer_version) >= RESTRICTIONS_VERSION
         has_news = self._now_s() - self._sent_at_s >= self._report_interval_s(report)
-        if not queued and not (holds_grants and has_news):
+        if not queued and not (orders_grants and has_news):
             return False
         changes = [each for each in queued if self._is_supported(each)]
         # The receiver knows whether a deleted and recreated bucket has been deleted there yet.
         current = [BucketChange(c.name) if isinstance(c, BucketChange) else c for c in changes]
-        page_hlc = self._page_hlc if holds_grants else None
+        page_hlc = self._page_hlc if orders_grants else None
         sent = await ports.tasks.run_blocking(
             partial(ports.outgoing.build_batch, current, with_data=False, lane_page_hlc=page_hlc)
         )
         claimed = outbox.position if any(queued.values()) else None
-        if claimed is not None and holds_grants and self._lost is None:
+        if claimed is not None and orders_grants and self._lost is None:
             # The other region may store the claim although its response is lost.
             outbox.claimed_hlc = max(outbox.claimed_hlc, claimed.hlc)
         progress = msgspec.structs.replace(report.progress, claimed=claimed)
@@ -220,15 +221,15 @@ class RestrictionLane:
             lost=self._lost,
             resumed_hlc=self._started_hlc if self._lost else 0,
         )
-        batch = _ordered(sent.batch, queued, order, holds_grants=holds_grants)
-        if holds_grants or batch.changes:
+        batch = _ordered(sent.batch, queued, order, orders_grants=orders_grants)
+        if orders_grants or batch.changes:
             response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
-            if known := [each.hlc for each in (claimed, self._lost) if each and holds_grants]:
+            if known := [each.hlc for each in (claimed, self._lost) if each and orders_grants]:
                 outbox.claimed_hlc, self._lost = max(outbox.claimed_hlc, *known), None
             if Result.AHEAD in response.results:
                 self._retry_at_s = self._now_s() + min(response.ahead_ms / 1000, _RETRY_S) + _POLL_S
                 return False
-        self._page_hlc = 0 if batch.held is None else batch.held.next_hlc
+        self._page_hlc = 0 if batch.pending is None else batch.pending.next_hlc
         self._reported, self._sent_at_s = report, self._now_s()
         needed = (each.needs_hlc for each in queued.values() if each is not None)
         self._needed_hlc = max([self._needed_hlc, *needed])
@@ -241,8 +242,8 @@ class RestrictionLane:
             return 0.0
         if report.progress == self._reported.progress:
             return _REPORT_S if self._page_hlc else _REFRESH_S
-        has_held = self._reported.progress.complete_hlc() < self._needed_hlc
-        return _URGENT_REPORT_S if has_held else _REPORT_S
+        has_pending = self._reported.progress.complete_hlc() < self._needed_hlc
+        return _URGENT_REPORT_S if has_pending else _REPORT_S
 
     def _is_supported(self, change: Change) -> bool:
         if not isinstance(change, EntityChange):
@@ -282,9 +283,9 @@ class RestrictionLane:
 
 
 def _ordered(
-    batch: Batch, queued: dict[Change, Origin | None], report: GrantOrder, *, holds_grants: bool
+    batch: Batch, queued: dict[Change, Origin | None], report: GrantOrder, *, orders_grants: bool
 ) -> Batch:
-    """Adds what the receiver needs to hold grants, or removes the grants if it cannot hold them."""
+    """Adds what the receiver needs to order grants, or removes the grants if it cannot do that."""
     progress, cleared, prerequisites = report.progress, [], {}
     for change, origin in queued.items():
         if origin is None:
@@ -296,7 +297,7 @@ def _ordered(
             prerequisites[origin.hlc] = origin.needs_hlc
         if origin.needs_hlc <= progress.complete_hlc(scope):
             cleared.append(origin.hlc)
-    if not holds_grants:
+    if not orders_grants:
         return for_earlier_release(batch, frozenset(cleared), progress.complete_hlc())
     progress = msgspec.structs.replace(progress, prerequisites=prerequisites)
     order = msgspec.structs.replace(report, progress=progress, cleared=tuple(cleared))

@@ -1,6 +1,6 @@
 """An account whose user works in two in-memory regions."""
 
-from rucket.state.grants.held_grants import held_grants
+from rucket.state.grants.pending_grants import pending_grants
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all
 from tests.unit.wire.iam_client import Iam, document
 
@@ -40,5 +40,5 @@ class Account:
         assert await self.remote.may_list() == early
         await self.link.deliver()
         assert await self.remote.may_list() == late
-        assert not held_grants(self.us.site.index)
+        assert not pending_grants(self.us.site.index)
         assert self.us.site.problems() == []

@@ -23,8 +23,8 @@ from rucket.service.geo.stream_notes import FULL_SYNC_KEY
 from rucket.state import commands
 from rucket.state.changes import BucketChange, VersionChange, changes_of
 from rucket.state.commands import DeleteBucket, EndStream, StreamNote
-from rucket.state.grants.held_grants import held_grants
-from rucket.state.grants.holding import EARLIER_STATES_MAX
+from rucket.state.grants.ordering import EARLIER_STATES_MAX
+from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.object_versions import name_of
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state
@@ -137,18 +137,18 @@ async def test_a_delayed_grant_does_not_undo_a_later_revocation(sites):
     assert not eu.allows("secret")
 
 
-async def test_a_local_change_replaces_a_held_setting(sites):
+async def test_a_local_change_replaces_a_pending_setting(sites):
     eu, us, link = await pair(sites)
     await eu.put("backlog")
     await eu.configure(POLICY, public("a"))
     await link.run_lane()
     await us.configure(POLICY, public(""))
     assert us.allows("secret")
-    assert not held_grants(us.site.index)
+    assert not pending_grants(us.site.index)
 
 
 @pytest.mark.parametrize("path", ["small object", "full sync", "third region"])
-async def test_a_grant_is_held_on_every_path(sites, path):
+async def test_a_grant_is_pending_on_every_path(sites, path):
     eu, ap, us = await connected(sites, "eu", "ap", "us")
     await eu.put("secret")
     await eu.put("small")
@@ -201,7 +201,7 @@ async def test_a_region_that_lost_changes_ignores_the_reported_progress(sites):
     assert not us.allows("secret")
 
 
-async def test_the_job_list_shows_a_held_grant(sites):
+async def test_the_job_list_shows_a_pending_grant(sites):
     eu, us, link = await pair(sites)
     await eu.put("backlog")
     await eu.configure(POLICY, public(""))

@@ -102,7 +102,7 @@ async def test_a_tag_that_a_policy_tests_waits_for_earlier_object_changes(sites)
     await account.assert_listings({"Users", "Groups"}, {"Users", "Groups", "Roles"})
 
 
-async def test_a_local_grant_works_while_a_remote_change_to_the_user_is_held(sites):
+async def test_a_local_grant_works_while_a_remote_change_to_the_user_is_pending(sites):
     account = await Account().create(sites)
     await account.admin.DeleteUserPolicy(**ADA, PolicyName="p0")
     await account.link.run_lane()
@@ -111,7 +111,7 @@ async def test_a_local_grant_works_while_a_remote_change_to_the_user_is_held(sit
     await account.assert_listings({"Groups", "Roles"}, {"Groups", "Roles"})
 
 
-async def test_a_grant_that_overtakes_nothing_is_never_held(sites):
+async def test_a_grant_that_overtakes_nothing_is_never_pending(sites):
     account = await Account().create(sites)
     await deliver_all(account.eu, account.us)
     await account.admin.PutUserPolicy(**ADA, PolicyName="p1", PolicyDocument=listing("Roles"))

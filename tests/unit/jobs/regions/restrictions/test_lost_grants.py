@@ -23,7 +23,7 @@ from rucket.service.geo.grant_order import forget_removed_regions
 from rucket.service.s3 import buckets
 from rucket.service.sessions.delegations import delegated_access
 from rucket.state.changes import BucketChange
-from rucket.state.grants.held_grants import held_grants, relayed_holds
+from rucket.state.grants.pending_grants import pending_grants, relayed_grants
 from rucket.state.outcomes import RecentOutcomes
 from tests.unit.jobs.regions.restrictions.accounts import ADA, Account, listing
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public
@@ -71,7 +71,7 @@ def holds(region):
 @pytest.mark.parametrize("write_count", [0, 30])
 @pytest.mark.parametrize("is_sync_first", [False, True])
 @pytest.mark.parametrize("owner_region", [0, 1])
-async def test_a_grant_stays_held_everywhere_after_its_region_returns_with_old_state(
+async def test_a_grant_stays_pending_everywhere_after_its_region_returns_with_old_state(
     sites, write_count, is_sync_first, owner_region
 ):
     regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
@@ -95,10 +95,10 @@ async def test_a_grant_stays_held_everywhere_after_its_region_returns_with_old_s
     assert not any(each.allows("secret") for each in regions if each is not owner)
     await deliver_all(*regions)
     assert [each.allows("other") for each in regions] == [True] * 3
-    assert not any(held_grants(each.site.index) for each in regions)
+    assert not any(pending_grants(each.site.index) for each in regions)
 
 
-async def test_a_client_ends_the_hold_by_repeating_the_same_policy(sites):
+async def test_a_client_confirms_a_lost_grant_by_repeating_the_same_policy(sites):
     eu, us = await connected(sites, "eu", "us")
     await publish_without_secret(eu)
     await buckets.put_configuration(us.site.gateway, us.bucket(), POLICY, public(""))
@@ -111,7 +111,7 @@ async def test_a_client_ends_the_hold_by_repeating_the_same_policy(sites):
     assert not holds(us)
 
 
-async def test_a_client_ends_the_hold_by_repeating_a_deletion(sites):
+async def test_a_client_confirms_a_lost_grant_by_repeating_a_deletion(sites):
     eu, us = await connected(sites, "eu", "us")
     block = encode_configuration(PublicAccessBlock(restrict_public_buckets=True))
     await eu.configure(PUBLIC_ACCESS_BLOCK, block)
@@ -151,7 +151,7 @@ async def publish_again(region):
         await link.run_lane(4)
 
 
-async def test_a_grant_stays_held_if_the_restored_log_has_been_truncated(sites):
+async def test_a_grant_stays_pending_if_the_restored_log_has_been_truncated(sites):
     eu, us = await connected(sites, "eu", "us")
     restore = take_snapshot(eu)
     await publish_without_secret(eu)
@@ -241,7 +241,7 @@ async def test_a_relayed_grant_is_released_with_the_grant_of_the_relaying_region
     assert [each.allows("other") for each in regions] == [True] * 3
 
 
-async def test_a_region_that_holds_a_relayed_grant_passes_the_hold_on(sites):
+async def test_a_region_passes_a_relayed_grant_on(sites):
     regions = eu, us, ap, far = await connected(sites, "eu", "us", "ap", "far")
     await publish_without_secret(eu)
     await us.site.sync_fully(ap.site)
@@ -264,7 +264,7 @@ async def test_a_region_that_holds_a_relayed_grant_passes_the_hold_on(sites):
     assert [each.allows("other") for each in regions] == [True] * 4
 
 
-async def test_a_backup_keeps_a_relayed_grant_held(sites):
+async def test_a_backup_keeps_a_relayed_grant_pending(sites):
     eu, us, ap = await connected(sites, "eu", "us", "ap")
     await publish_without_secret(eu)
     await us.site.sync_fully(ap.site)
@@ -275,8 +275,8 @@ async def test_a_backup_keeps_a_relayed_grant_held(sites):
     assert not restored.allows("secret")
 
 
-async def test_no_batch_lists_every_held_grant(sites, monkeypatch):
-    monkeypatch.setattr("rucket.state.grants.held_lists.PAGE_SIZE", 3)
+async def test_no_batch_lists_every_pending_grant(sites, monkeypatch):
+    monkeypatch.setattr("rucket.state.grants.pending_lists.PAGE_SIZE", 3)
     regions = eu, us, ap = await connected(sites, "eu", "us", "ap")
     names = [f"bucket-{number}" for number in range(10)]
     for name in names:
@@ -286,20 +286,20 @@ async def test_no_batch_lists_every_held_grant(sites, monkeypatch):
         await eu.put("secret", name)
         await eu.configure(POLICY, public("", bucket=name), name)
     await eu.links["us"].run_lane()
-    assert us.site.batch_of([BucketChange("bucket")]).held is None
-    assert len(us.site.batch_of([BucketChange(names[0])]).held.waiting) == 1
+    assert us.site.batch_of([BucketChange("bucket")]).pending is None
+    assert len(us.site.batch_of([BucketChange(names[0])]).pending.waiting) == 1
 
     await us.site.sync_fully(ap.site)
     await us.links["ap"].run_lane()
-    assert max(len(each.held.waiting) for each in us.links["ap"].batches if each.held) == 3
-    assert len(relayed_holds(ap.site.index)) == len(names)
+    assert max(len(each.pending.waiting) for each in us.links["ap"].batches if each.pending) == 3
+    assert len(relayed_grants(ap.site.index)) == len(names)
 
     await eu.links["us"].deliver()
     await us.links["ap"].run_lane()
-    assert not relayed_holds(ap.site.index)
+    assert not relayed_grants(ap.site.index)
 
 
-async def test_a_grant_stays_held_if_the_relaying_region_is_removed(sites):
+async def test_a_grant_stays_pending_if_the_relaying_region_is_removed(sites):
     eu, us, ap = await connected(sites, "eu", "us", "ap")
     await publish_without_secret(eu)
     await us.site.sync_fully(ap.site)
@@ -339,7 +339,7 @@ async def test_a_lost_grant_to_a_user_waits_until_it_is_made_again(sites):
 
 
 @pytest.mark.parametrize("is_role", [False, True])
-async def test_a_delegation_does_not_use_a_held_grant(sites, is_role):
+async def test_a_delegation_does_not_use_a_pending_grant(sites, is_role):
     account = await Account().create(sites)
     admin, policy = account.admin, {"PolicyName": "p1", "PolicyDocument": listing("Roles")}
     role = await admin.new_role("role")
@@ -359,7 +359,7 @@ async def test_a_delegation_does_not_use_a_held_grant(sites, is_role):
     assert is_allowed()
 
 
-async def test_replication_cannot_assume_a_role_while_its_trust_policy_is_held(sites):
+async def test_replication_cannot_assume_a_role_while_its_trust_policy_is_pending(sites):
     account = await Account().create(sites)
     role, us = await account.admin.new_role("role"), account.us
     await account.start_backlog()

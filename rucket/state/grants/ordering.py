@@ -1,16 +1,16 @@
-"""Holds every grant from another region until the earlier changes in its scope are here. No I/O.
+"""Keeps a grant from another region pending until the changes before it have arrived. No I/O.
 
 A user who deletes secrets and then publishes the bucket relies on that order, but permissions can
 arrive first, by many paths. All paths end in a merge command, so the rule is enforced after each
 merge. The new permissions are stored as usual, and the replaced permissions are kept as a
-`HeldGrant`. A request must pass both. The restricting part of a change therefore takes effect at
+`PendingGrant`. A request must pass both. The restricting part of a change therefore takes effect at
 once, and the granting part takes effect on release. A release only discards earlier permissions, so
 it cannot undo a later revocation.
 
 A grant is released when the region that made it has delivered the object changes that preceded it.
 If no region has claimed the grant, every region must have delivered all changes up to its time,
-and no region may still hold it. If such a region loses changes or is removed, the grant stays held
-(`rucket.state.grants.lost_grants`).
+and the grant must not be pending in any of them. If such a region loses changes or is removed, the
+grant stays pending (`rucket.state.grants.lost_grants`).
 """
 
 from __future__ import annotations
@@ -40,20 +40,20 @@ from rucket.state.commands import (
     PutBucketConfiguration,
 )
 from rucket.state.entities import ENTITY
-from rucket.state.grants.effects import HELD_DOCUMENTS, may_grant
-from rucket.state.grants.held_grants import (
-    HELD_GRANT,
+from rucket.state.grants.effects import ORDERED_DOCUMENTS, may_grant
+from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
+from rucket.state.grants.pending_grants import (
+    PENDING_GRANT,
     PROGRESS_STREAM,
     RELAY_STREAM,
     AwaitedChange,
     EarlierRow,
-    HeldGrant,
-    held_grant_key,
-    held_grants,
-    relayed_holds,
+    PendingGrant,
+    pending_grant_key,
+    pending_grants,
+    relayed_grants,
     reported_progress,
 )
-from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.rows import BUCKET, Codec, find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_notes
@@ -86,10 +86,10 @@ def reports_progress(command: Command) -> bool:
     return isinstance(command, NoteStream) and command.name in (PROGRESS_STREAM, RELAY_STREAM)
 
 
-def update_held_grants(
+def update_pending_grants(
     command: Command, hlc: int, replaced: Replaced, transaction: Transaction
 ) -> None:
-    """Holds or releases grants after a command has been applied.
+    """Records or releases pending grants after a command has been applied.
 
     Args:
         replaced: The previous values of the identity and bucket rows that the command wrote.
@@ -100,14 +100,14 @@ def update_held_grants(
     if reports_progress(command):
         buckets |= _release(transaction)
     elif isinstance(command, _MERGES):
-        _hold(command, hlc, replaced, transaction)
+        _record(command, hlc, replaced, transaction)
     else:
         buckets |= _override(command, replaced, transaction)
     if buckets:
         _store_earlier_access(sorted(buckets), transaction)
 
 
-def _hold(command: Command, hlc: int, replaced: Replaced, transaction: Transaction) -> None:
+def _record(command: Command, hlc: int, replaced: Replaced, transaction: Transaction) -> None:
     progress = reported_progress(transaction)
     if not progress and not stream_notes(transaction, RELAY_STREAM, b"", 1):
         return
@@ -118,11 +118,13 @@ def _hold(command: Command, hlc: int, replaced: Replaced, transaction: Transacti
         if table is Table.BUCKETS
     ]
     for grant in grants:
-        if (held := _with_progress(grant, progress, transaction)).awaited:
-            transaction.put(Table.META, held_grant_key(hlc, held.bucket), HELD_GRANT.encode(held))
+        if (pending := _with_progress(grant, progress, transaction)).awaited:
+            transaction.put(
+                Table.META, pending_grant_key(hlc, pending.bucket), PENDING_GRANT.encode(pending)
+            )
 
 
-def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) -> HeldGrant:
+def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) -> PendingGrant:
     rows, timestamps = [], set()
     for (table, key), before in replaced.items():
         if table not in IDENTITY_TABLES or (after := snapshot.get(table, key)) == before:
@@ -135,28 +137,30 @@ def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) ->
                 timestamps.add(entity.newest_hlc)
         elif table is Table.ACCESS_KEYS and isinstance(command, MergeAccessKey):
             timestamps.add(command.changed_hlc)
-    return HeldGrant(_awaiting(timestamps), rows=tuple(rows))
+    return PendingGrant(_awaiting(timestamps), rows=tuple(rows))
 
 
-def _bucket_grant(name: str, replaced: bytes | None, snapshot: Snapshot) -> HeldGrant:
+def _bucket_grant(name: str, replaced: bytes | None, snapshot: Snapshot) -> PendingGrant:
     state = bucket_state(snapshot, name)
     if state is None or state.bucket is None:
-        return HeldGrant(())
+        return PendingGrant(())
     before = None if replaced is None else BUCKET.decode(replaced)
     if before is None or state.bucket.bucket_id != before.bucket_id:
-        # A new bucket has no outdated objects, unless they come from a region that holds a grant.
+        # A new bucket has no outdated objects, unless its grant is pending in the sending region.
         # The earlier permissions are unknown, so the bucket stays private.
-        held = [
-            each for each in HELD_DOCUMENTS if relayed_holds(snapshot, state.changed.get(each, 0))
+        relayed = [
+            each
+            for each in ORDERED_DOCUMENTS
+            if relayed_grants(snapshot, state.changed.get(each, 0))
         ]
-        awaited = _awaiting(document_timestamps(state, held))
-        return HeldGrant(awaited, name, dict.fromkeys(held) | _PRIVATE)
+        awaited = _awaiting(document_timestamps(state, relayed))
+        return PendingGrant(awaited, name, dict.fromkeys(relayed) | _PRIVATE)
     documents = {
         each: before.configurations.get(each)
-        for each in HELD_DOCUMENTS
+        for each in ORDERED_DOCUMENTS
         if before.configurations.get(each) != state.bucket.configurations.get(each)
     }
-    return HeldGrant(_awaiting(document_timestamps(state, documents)), name, documents)
+    return PendingGrant(_awaiting(document_timestamps(state, documents)), name, documents)
 
 
 def _awaiting(timestamps: Iterable[int]) -> tuple[AwaitedChange, ...]:
@@ -164,8 +168,8 @@ def _awaiting(timestamps: Iterable[int]) -> tuple[AwaitedChange, ...]:
 
 
 def _with_progress(
-    grant: HeldGrant, progress: Mapping[str, DeliveryProgress], snapshot: Snapshot
-) -> HeldGrant:
+    grant: PendingGrant, progress: Mapping[str, DeliveryProgress], snapshot: Snapshot
+) -> PendingGrant:
     """Returns a grant without the changes whose predecessors have arrived."""
     complete = {region: each.complete_hlc(grant.bucket) for region, each in progress.items()}
     awaited = []
@@ -185,7 +189,7 @@ def _with_progress(
             relays = []
         else:
             behind = [region for region, hlc in complete.items() if hlc < change.hlc]
-            relays = list(relayed_holds(snapshot, change.hlc).values())
+            relays = list(relayed_grants(snapshot, change.hlc).values())
         if behind or relays:
             is_lost = any(each.is_lost for each in relays) or any(
                 region not in progress or progress[region].has_lost_changes_before(change.hlc)
@@ -197,7 +201,7 @@ def _with_progress(
 
 def _release(transaction: Transaction) -> set[str]:
     """Releases the grants that need not wait any longer, and returns their buckets."""
-    progress, stored = reported_progress(transaction), held_grants(transaction)
+    progress, stored = reported_progress(transaction), pending_grants(transaction)
     updated = {key: _with_progress(grant, progress, transaction) for key, grant in stored.items()}
     return _store(stored, updated, transaction)
 
@@ -207,7 +211,7 @@ def _override(command: Command, replaced: Replaced, transaction: Transaction) ->
 
     Returns the buckets whose grants have been released.
     """
-    stored, updated = held_grants(transaction), {}
+    stored, updated = pending_grants(transaction), {}
     for key, grant in stored.items():
         documents = dict(grant.documents)
         if isinstance(command, PutBucketConfiguration) and command.bucket_name == grant.bucket:
@@ -223,7 +227,9 @@ def _override(command: Command, replaced: Replaced, transaction: Transaction) ->
 
 
 def _store(
-    stored: Mapping[bytes, HeldGrant], updated: Mapping[bytes, HeldGrant], transaction: Transaction
+    stored: Mapping[bytes, PendingGrant],
+    updated: Mapping[bytes, PendingGrant],
+    transaction: Transaction,
 ) -> set[str]:
     """Stores the updated grants, and returns the buckets whose grants have been released."""
     lost = {each.hlc for grant in updated.values() for each in grant.awaited if each.is_lost}
@@ -235,29 +241,29 @@ def _store(
             transaction.delete(Table.META, key)
             buckets.add(grant.bucket)
         elif grant != stored[key]:
-            transaction.put(Table.META, key, HELD_GRANT.encode(grant))
+            transaction.put(Table.META, key, PENDING_GRANT.encode(grant))
     return buckets - {""}
 
 
 def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> None:
-    """Copies held documents into the rows of their buckets, where every request finds them."""
-    grants = held_grants(transaction)
+    """Copies replaced documents into the rows of their buckets, where every request finds them."""
+    grants = pending_grants(transaction)
     for name in names:
-        held = {key: grant for key, grant in grants.items() if grant.bucket == name}
+        pending = {key: grant for key, grant in grants.items() if grant.bucket == name}
         if (bucket := find_bucket(transaction, name)) is None:
-            for key in held:
+            for key in pending:
                 transaction.delete(Table.META, key)
             continue
         documents = dict(bucket.configurations)
         documents.pop(EARLIER_ACCESS, None)
-        if states := _earlier_states(list(held.values())):
+        if states := _earlier_states(list(pending.values())):
             documents[EARLIER_ACCESS] = EARLIER_ACCESS_CODEC.encode(EarlierAccess(states))
         if documents != bucket.configurations:
             changed = msgspec.structs.replace(bucket, configurations=documents)
             transaction.put(Table.BUCKETS, name.encode(), BUCKET.encode(changed))
 
 
-def _earlier_states(grants: list[HeldGrant]) -> tuple[dict[str, bytes | None], ...]:
+def _earlier_states(grants: list[PendingGrant]) -> tuple[dict[str, bytes | None], ...]:
     """Returns the distinct states through which a bucket has passed, newest first."""
     states: list[dict[str, bytes | None]] = []
     state: dict[str, bytes | None] = {}

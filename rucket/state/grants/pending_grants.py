@@ -1,10 +1,10 @@
-"""Stores the held grants, and the progress reports that release them. No I/O.
+"""Stores the pending grants, and the progress reports that release them. No I/O.
 
 ::
 
-    META      "held-grant/", log timestamp (16 hex digits), bucket     HeldGrant
+    META      "held-grant/", log timestamp (16 hex digits), bucket     PendingGrant
     STREAMS   ordered("grant-order"), region                           DeliveryProgress
-              ordered("grant-relays"), timestamp (8 bytes), region     RelayedHold
+              ordered("grant-relays"), timestamp (8 bytes), region     RelayedGrant
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import msgspec
 from rucket.model.grant_order import DeliveryProgress
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
-from rucket.state.authorization_epoch import HELD_GRANT_PREFIX
+from rucket.state.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.rows import Codec, prefix_end
 from rucket.state.rules.stream_rules import stream_notes
 
@@ -46,8 +46,8 @@ class AwaitedChange(Record, frozen=True):
     is_lost: bool = False
 
 
-class RelayedHold(Record, frozen=True):
-    """Records that another region holds a change. See `HeldChanges`."""
+class RelayedGrant(Record, frozen=True):
+    """Records that a change is pending in another region. See `PendingChanges`."""
 
     read_hlc: Hlc
     is_lost: bool = False
@@ -62,7 +62,7 @@ class EarlierRow(Record, frozen=True):
     value: bytes | None
 
 
-class HeldGrant(Record, frozen=True):
+class PendingGrant(Record, frozen=True):
     """The permissions that a merge replaced, and that requests must still pass.
 
     Attributes:
@@ -76,20 +76,20 @@ class HeldGrant(Record, frozen=True):
     rows: tuple[EarlierRow, ...] = ()
 
 
-HELD_GRANT: Final = Codec(HeldGrant)
+PENDING_GRANT: Final = Codec(PendingGrant)
 PROGRESS: Final = Codec(DeliveryProgress)
-RELAYED_HOLD: Final = Codec(RelayedHold)
+RELAYED_GRANT: Final = Codec(RelayedGrant)
 
 
-def held_grant_key(hlc: int, bucket: str) -> bytes:
+def pending_grant_key(hlc: int, bucket: str) -> bytes:
     """Returns the row key of a grant that the log entry with this timestamp merged."""
-    return HELD_GRANT_PREFIX + f"{hlc:016x}{bucket}".encode()
+    return PENDING_GRANT_PREFIX + f"{hlc:016x}{bucket}".encode()
 
 
-def held_grants(snapshot: Snapshot, limit: int = sys.maxsize) -> dict[bytes, HeldGrant]:
-    """Returns the held grants by row key, oldest first."""
-    rows = snapshot.scan(Table.META, HELD_GRANT_PREFIX, prefix_end(HELD_GRANT_PREFIX), limit)
-    return {key: HELD_GRANT.decode(value) for key, value in rows}
+def pending_grants(snapshot: Snapshot, limit: int = sys.maxsize) -> dict[bytes, PendingGrant]:
+    """Returns the pending grants by row key, oldest first."""
+    rows = snapshot.scan(Table.META, PENDING_GRANT_PREFIX, prefix_end(PENDING_GRANT_PREFIX), limit)
+    return {key: PENDING_GRANT.decode(value) for key, value in rows}
 
 
 def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
@@ -99,15 +99,17 @@ def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
 
 
 def relay_key(hlc: int, region: str) -> bytes:
-    """Returns the key of the note which records that a region holds a change."""
+    """Returns the key of the note which records that a change is pending in a region."""
     return hlc.to_bytes(_HLC_SIZE_BYTES) + region.encode()
 
 
-def relayed_holds(snapshot: Snapshot, hlc: int | None = None) -> dict[tuple[int, str], RelayedHold]:
-    """Returns what other regions hold, by timestamp and region. `hlc` selects one change."""
+def relayed_grants(
+    snapshot: Snapshot, hlc: int | None = None
+) -> dict[tuple[int, str], RelayedGrant]:
+    """Returns the peers' pending changes by timestamp and region. `hlc` selects one change."""
     prefix = b"" if hlc is None else relay_key(hlc, "")
     found = {}
     for key, value in stream_notes(snapshot, RELAY_STREAM, b"", sys.maxsize, prefix):
         timestamp, region = key[:_HLC_SIZE_BYTES], key[_HLC_SIZE_BYTES:]
-        found[int.from_bytes(timestamp), region.decode()] = RELAYED_HOLD.decode(value)
+        found[int.from_bytes(timestamp), region.decode()] = RELAYED_GRANT.decode(value)
     return found

@@ -1,16 +1,16 @@
-"""Lists the held grants that the receiver of a batch must hold too. No I/O.
+"""Lists the pending grants that the receiver of a batch must keep pending too. No I/O.
 
 A batch lists only the grants among its own rows. A batch from the restriction lane also lists a
-page of all held grants, from which the receiver learns that a grant was released or lost.
+page of all pending grants, from which the receiver learns that a grant was released or lost.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.grant_order import EARLIER_ACCESS, HeldChanges
+from rucket.model.grant_order import EARLIER_ACCESS, PendingChanges
 from rucket.model.region_messages import SentAccessKey, SentEntity, SentUser
-from rucket.state.grants.held_grants import held_grants, relayed_holds
+from rucket.state.grants.pending_grants import pending_grants, relayed_grants
 from rucket.state.rows import applied_position, find_bucket
 
 if TYPE_CHECKING:
@@ -23,17 +23,17 @@ if TYPE_CHECKING:
 PAGE_SIZE: Final = 500
 
 
-def held_changes(
+def pending_changes(
     snapshot: Snapshot,
     buckets: Iterable[BucketState],
     changes: Iterable[SentChange],
     *,
     page_from_hlc: int | None = None,
     is_backup: bool = False,
-) -> HeldChanges | None:
-    """Returns the list for a batch, or None if the list would say that nothing is held.
+) -> PendingChanges | None:
+    """Returns the list for a batch, or None if the list would say that nothing is pending.
 
-    A grant of unknown origin is listed only while a region that knows the origin holds it.
+    A grant of unknown origin is listed only while it is pending in a region that knows the origin.
     Otherwise, two regions would wait for each other.
 
     Args:
@@ -43,12 +43,12 @@ def held_changes(
     timestamps = _timestamps_in(snapshot, buckets, changes)
     if not timestamps and page_from_hlc is None:
         return None
-    awaited = [each for grant in held_grants(snapshot).values() for each in grant.awaited]
+    awaited = [each for grant in pending_grants(snapshot).values() for each in grant.awaited]
     if not awaited:
         return None
     lost = {each.hlc for each in awaited if each.is_lost}
     waiting = {each.hlc for each in awaited if each.region or is_backup} - lost
-    direct = {hlc for (hlc, _), each in relayed_holds(snapshot).items() if not each.is_indirect}
+    direct = {hlc for (hlc, _), each in relayed_grants(snapshot).items() if not each.is_indirect}
     indirect = ({each.hlc for each in awaited} & direct) - waiting - lost
     next_hlc = 0
     if page_from_hlc is not None:
@@ -59,13 +59,13 @@ def held_changes(
     if page_from_hlc is None and not any(listed):
         return None
     read_hlc = applied_position(snapshot)[1]
-    return HeldChanges(read_hlc, listed[0], listed[1], listed[2], page_from_hlc or 0, next_hlc)
+    return PendingChanges(read_hlc, listed[0], listed[1], listed[2], page_from_hlc or 0, next_hlc)
 
 
 def _timestamps_in(
     snapshot: Snapshot, buckets: Iterable[BucketState], changes: Iterable[SentChange]
 ) -> set[int]:
-    """Returns the timestamps under which a merge of these rows can hold a grant."""
+    """Returns the timestamps under which a merge of these rows can record a pending grant."""
     timestamps: set[int] = set()
     for state in buckets:
         bucket = find_bucket(snapshot, state.name)

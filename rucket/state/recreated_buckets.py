@@ -15,39 +15,19 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from rucket.model.configurations import (
-    ACL,
     OBJECT_LOCK,
-    POLICY,
-    PUBLIC_ACCESS_BLOCK,
-    PublicAccessBlock,
-    find_configuration,
 )
 from rucket.model.feature_versions import RECREATION_VERSION
-from rucket.policy.access_control_list import stored_acl
 from rucket.state.cluster_version import cluster_version
-from rucket.state.entities import is_denial
+from rucket.state.grants.effects import revokes_document
 from rucket.state.last_access_settings import ACCESS_DOCUMENTS, is_carried_over
 from rucket.state.registers import RegisterKind, find_register, put_register
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.model.records import BucketInfo, BucketState
+    from rucket.model.records import BucketState
     from rucket.ports.index import Snapshot, Transaction
-
-
-def is_revocation(bucket: BucketInfo, name: str) -> bool:
-    """Returns whether the purpose of a bucket's access setting is to take access away."""
-    document = bucket.configurations.get(name)
-    if name == POLICY:
-        return is_denial(document)
-    if name == ACL:
-        grants = stored_acl(document, bucket.owner_id).grants
-        return all(grant.grantee_id == bucket.owner_id for grant in grants)
-    if name == PUBLIC_ACCESS_BLOCK:
-        block = find_configuration(bucket, name, PublicAccessBlock)
-        return block is not None and block.ignore_public_acls and block.restrict_public_buckets
-    return False
 
 
 def is_recreated(snapshot: Snapshot, state: BucketState, removed_hlc: int) -> bool:
@@ -71,7 +51,7 @@ def without_outdated(
     assert bucket is not None, "the bucket must exist"
 
     def protects_objects(name: str, hlc: int) -> bool:
-        return name == OBJECT_LOCK or (hlc > removed_hlc and is_revocation(bucket, name))
+        return name == OBJECT_LOCK or (hlc > removed_hlc and revokes_document(bucket, name))
 
     changed = {
         name: hlc

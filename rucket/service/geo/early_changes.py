@@ -34,17 +34,15 @@ from rucket.service.geo.ended_acls import with_acl_of
 from rucket.service.geo.grant_order import record_progress
 from rucket.state.causality import change_timestamps
 from rucket.state.grants.effects import (
-    ATTRIBUTE_EFFECTS,
-    DOCUMENT_EFFECTS,
-    ENTITY_EFFECTS,
-    Effect,
+    is_credential,
+    may_attribute_overtake,
+    may_document_overtake,
     revokes,
+    revokes_user,
 )
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting
-from rucket.state.object_lock import COMPLIANCE
 from rucket.state.object_versions import find_version, name_of
-from rucket.state.recreated_buckets import is_revocation
 from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
@@ -52,7 +50,7 @@ from rucket.state.rules.bucket_merging import bucket_state
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping
 
-    from rucket.model.records import BucketInfo, BucketState, ObjectMetadata
+    from rucket.model.records import BucketState, ObjectMetadata
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -139,17 +137,6 @@ def _stored_part(
     return _with_attributes(sent, {"acl": encode_configuration(common)}, changed)
 
 
-def _restricts(name: str, metadata: ObjectMetadata) -> bool:
-    """Returns whether an attribute takes no protection away, whatever its earlier value was."""
-    if name == "acl":
-        return _is_private(metadata.acl, metadata.owner_id)
-    if name == RETENTION:
-        return metadata.retention is not None and metadata.retention.mode == COMPLIANCE
-    if name == LEGAL_HOLD:
-        return metadata.legal_hold
-    return ATTRIBUTE_EFFECTS.get(name) is Effect.NONE
-
-
 def _common_acl(first: ObjectMetadata, second: ObjectMetadata) -> AccessControlList:
     """Returns the ACL that allows exactly what the ACLs of both versions allow."""
     grants = []
@@ -166,10 +153,6 @@ def _includes(wider: Grant, narrower: Grant) -> bool:
     if wider.group in (ALL_USERS, AUTHENTICATED_USERS):
         return wider.group == ALL_USERS or narrower.group != ALL_USERS
     return (wider.grantee_id, wider.group) == (narrower.grantee_id, narrower.group)
-
-
-def _is_private(acl: bytes | None, owner_id: str) -> bool:
-    return all(grant.grantee_id == owner_id for grant in stored_acl(acl, owner_id).grants)
 
 
 def _with_attributes(
@@ -215,20 +198,23 @@ def without_later_grants(batch: Batch, complete_hlc: int) -> Batch:
 def _revoking_change(change: SentChange, is_cleared: Callable[[int], bool]) -> SentChange | None:
     match change:
         case SentUser():
-            return change if change.user is None or change.user.is_disabled else None
+            return change if revokes_user(change.user) else None
         case SentAccessKey():
             return None if change.secret else change
         case SentEntity(entity=entity):
             # A credential must not exist without its limits, which may have been left out.
-            is_credential = ENTITY_EFFECTS[entity.key.kind] is Effect.CREDENTIAL
-            is_safe = revokes(entity) or (is_cleared(entity.newest_hlc) and not is_credential)
+            is_safe = revokes(entity) or (
+                is_cleared(entity.newest_hlc) and not is_credential(entity)
+            )
             return change if is_safe else None
         case SentVersion(metadata=metadata) if metadata.history is not None:
             stamps, changed = metadata.history.changed, {}
             for name, hlc in stamps.items():
                 # The history of a lock is sent together with the lock, or not at all.
                 subject = lock_attribute_of(name) or name
-                if is_cleared(stamps.get(subject, hlc)) or _restricts(subject, metadata):
+                if is_cleared(stamps.get(subject, hlc)) or may_attribute_overtake(
+                    subject, metadata
+                ):
                     changed[name] = hlc
             return _with_attributes(change, {}, changed) if changed else None
         case _:
@@ -245,19 +231,11 @@ def _revoking_settings(
     changed = {
         name: hlc
         for name, hlc in state.changed.items()
-        if is_cleared(hlc) or hlc == bucket.created_hlc or _is_revocation(bucket, name)
+        if is_cleared(hlc) or hlc == bucket.created_hlc or may_document_overtake(bucket, name)
     }
     documents = {name: value for name, value in bucket.configurations.items() if name in changed}
     bucket = msgspec.structs.replace(bucket, configurations=documents)
     return msgspec.structs.replace(state, bucket=bucket, changed=changed)
-
-
-def _is_revocation(bucket: BucketInfo, name: str) -> bool:
-    if is_revocation(bucket, name):
-        return True
-    document = bucket.configurations.get(name)
-    effect = DOCUMENT_EFFECTS.get(name)
-    return effect is Effect.NONE or (effect is Effect.EXPIRY and document is None)
 
 
 def _without_gaps(

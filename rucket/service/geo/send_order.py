@@ -33,7 +33,7 @@ from rucket.ports.index import read_ahead
 from rucket.service.geo.outgoing import size_of
 from rucket.state.causality import change_timestamps
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange, find_changed_versions
-from rucket.state.grants.effects import ATTRIBUTE_EFFECTS, Effect
+from rucket.state.grants.effects import attribute_may_grant
 from rucket.state.rules.bucket_merging import bucket_state
 
 if TYPE_CHECKING:
@@ -99,8 +99,7 @@ def _plan(snapshot: Snapshot, change: Change) -> Planned | None:
     if any(metadata.is_delete_marker for metadata, _ in versions):
         kind = Kind.DELETION
     may_grant = any(
-        hlc == change.changed_hlc
-        and ATTRIBUTE_EFFECTS.get(attribute, Effect.NONE) is not Effect.NONE
+        hlc == change.changed_hlc and attribute_may_grant(attribute)
         for metadata, _ in versions
         for attribute, hlc in change_timestamps(metadata).items()
     )

@@ -9,21 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import msgspec
-
-from rucket.model.configurations import (
-    ACL,
-    LOGGING,
-    OWNERSHIP,
-    POLICY,
-    PUBLIC_ACCESS_BLOCK,
-    PublicAccessBlock,
-    find_configuration,
-)
-from rucket.model.replication import REPLICATION
-from rucket.policy.access_control_list import stored_acl
-from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
-from rucket.state.entities import is_denial
+from rucket.state.grants.effects import may_replace_stricter
 from rucket.state.grants.lost_grants import has_lost_grant
 from rucket.state.rows import find_bucket
 
@@ -40,18 +26,4 @@ def is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bo
         return False
     if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
         return False
-    if name == POLICY:
-        return not is_denial(document)
-    if name in (LOGGING, REPLICATION):
-        return document is not None
-    if name == ACL:
-        return grants_to_others(document, bucket.owner_id)
-    if name == PUBLIC_ACCESS_BLOCK:
-        block = find_configuration(bucket, name, PublicAccessBlock)
-        return block is None or not all(msgspec.structs.astuple(block))
-    return name == OWNERSHIP and object_ownership(bucket) != OWNER_ENFORCED
-
-
-def grants_to_others(acl: bytes | None, owner_id: str) -> bool:
-    """Returns whether a stored ACL has a grant for anyone but the owner."""
-    return any(grant.grantee_id != owner_id for grant in stored_acl(acl, owner_id).grants)
+    return may_replace_stricter(bucket, name)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class ReplacedRows:
-    """The earlier values of the identity rows. The pending grants are numbered from 0, oldest first.
+    """The earlier values of the identity rows. Pending grants are numbered from 0, oldest first.
 
     Attributes:
         count: The number of pending grants that affect identities.

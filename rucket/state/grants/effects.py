@@ -1,4 +1,4 @@
-"""Classifies how each replicated setting can change what a request may do. No I/O.
+"""Decides which changes are revocations, and which changes may grant access. No I/O.
 
 A change that may grant something is pending until the earlier changes in its scope have arrived
 (`rucket.state.grants.ordering`). A region of an earlier release cannot order grants, so it receives
@@ -10,24 +10,30 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from rucket.model import configurations as documents
 from rucket.model.compatibility import COMPATIBILITY
 from rucket.model.imports import IMPORT
 from rucket.model.notifications import NOTIFICATION
 from rucket.model.quotas import QUOTA
 from rucket.model.replication import REPLICATION
+from rucket.policy.access_control_list import stored_acl
 from rucket.state import service_keys, session_kinds
+from rucket.state.entities import is_denial
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
 from rucket.state.key_uses import KEY_USE
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING
+from rucket.state.object_lock import COMPLIANCE
 
 if TYPE_CHECKING:
     from rucket.model.entities import Entity
+    from rucket.model.records import BucketInfo, ObjectMetadata, User
 
 
 @enum.unique
-class Effect(enum.Enum):
+class AccessEffect(enum.Enum):
     """The effect of writing and deleting a setting."""
 
     NONE = enum.auto()
@@ -55,27 +61,27 @@ class Effect(enum.Enum):
 _PROPERTIES: Final = service_keys.PROPERTIES
 
 _ENTITY_KINDS: Final = {
-    Effect.NONE: (
+    AccessEffect.NONE: (
         *(user_facts.DISPLAY_NAME, user_facts.EMAIL, kinds.DESCRIPTION, kinds.POLICY_VERSION),
         *(_PROPERTIES["name"], _PROPERTIES["description"], service_keys.OWNED_KEY, KEY_USE),
         # A session gets its permissions from other entities, and a bucket from its own row.
         *(session_kinds.SESSION_KEY, LAST_ACCESS_SETTING),
     ),
-    Effect.REVOCATION: (
+    AccessEffect.REVOCATION: (
         *(user_facts.DELETION, user_facts.DISABLED, user_facts.INACTIVE_KEY),
         *(kinds.DELETED, kinds.GROUP_DISABLED, session_kinds.REVOCATION),
         *(_PROPERTIES["is_disabled"], service_keys.DISABLED_BY),
     ),
-    Effect.CREDENTIAL: (
+    AccessEffect.CREDENTIAL: (
         *(user_facts.BASELINE, user_facts.ROOT_CREATED, service_keys.SERVICE_KEY),
         *(kinds.RECORD, kinds.CLIENT_ID),
     ),
-    Effect.PERMISSION: (
+    AccessEffect.PERMISSION: (
         *(user_facts.INLINE_POLICY, user_facts.ATTACHED_POLICY, user_facts.USER_ATTACHMENT),
         *(user_facts.MEMBERSHIP, kinds.INLINE_POLICY, kinds.ATTACHMENT),
     ),
-    Effect.LIMIT: (user_facts.USER_BOUNDARY, kinds.BOUNDARY),
-    Effect.CONDITION: (
+    AccessEffect.LIMIT: (user_facts.USER_BOUNDARY, kinds.BOUNDARY),
+    AccessEffect.CONDITION: (
         *(user_facts.PATH, user_facts.USER_NAME, user_facts.USER_TAG),
         *(kinds.NAME, kinds.PATH, kinds.TAG, kinds.TRUST_POLICY, kinds.MAX_SESSION_S),
         *(kinds.DEFAULT_VERSION, kinds.PROVIDER_URL, kinds.THUMBPRINTS),
@@ -89,33 +95,35 @@ ENTITY_EFFECTS: Final = {
 """The effect of each entity kind, by number. Users and access keys are credentials."""
 
 DOCUMENT_EFFECTS: Final = {
-    documents.POLICY: Effect.PERMISSION,
-    documents.ACL: Effect.PERMISSION,
-    documents.PUBLIC_ACCESS_BLOCK: Effect.LIMIT,
-    documents.OWNERSHIP: Effect.CONDITION,
-    documents.TAGGING: Effect.CONDITION,
-    documents.LIFECYCLE: Effect.EXPIRY,
+    documents.POLICY: AccessEffect.PERMISSION,
+    documents.ACL: AccessEffect.PERMISSION,
+    documents.PUBLIC_ACCESS_BLOCK: AccessEffect.LIMIT,
+    documents.OWNERSHIP: AccessEffect.CONDITION,
+    documents.TAGGING: AccessEffect.CONDITION,
+    documents.LIFECYCLE: AccessEffect.EXPIRY,
     **dict.fromkeys(
         (
             documents.OBJECT_LOCK,  # It cannot be disabled, and its default spares old versions.
             *(documents.CORS, documents.LOGGING, documents.PLACEMENT, documents.WEBSITE),
             *(COMPATIBILITY, IMPORT, NOTIFICATION, QUOTA, REPLICATION, "encryption"),
         ),
-        Effect.NONE,
+        AccessEffect.NONE,
     ),
 }
 """The effect of each document in `BucketInfo.configurations`."""
 
 ATTRIBUTE_EFFECTS: Final = {
-    "acl": Effect.PERMISSION,
-    "legal_hold": Effect.REVOCATION,
-    "retention": Effect.LIMIT,
-    "tags": Effect.NONE,  # A tag affects only its version, whose row has all earlier changes.
+    "acl": AccessEffect.PERMISSION,
+    "legal_hold": AccessEffect.REVOCATION,
+    "retention": AccessEffect.LIMIT,
+    "tags": AccessEffect.NONE,  # A tag affects only its version, whose row has all earlier changes.
 }
 """The effect of each replicated attribute of a version."""
 
 ORDERED_DOCUMENTS: Final = tuple(
-    name for name, effect in DOCUMENT_EFFECTS.items() if effect not in (Effect.NONE, Effect.EXPIRY)
+    name
+    for name, effect in DOCUMENT_EFFECTS.items()
+    if effect not in (AccessEffect.NONE, AccessEffect.EXPIRY)
 )
 """The documents on which the authorization of a request depends."""
 
@@ -123,9 +131,9 @@ ORDERED_DOCUMENTS: Final = tuple(
 def may_grant(entity: Entity) -> bool:
     """Returns whether storing an entity may allow a request that was refused before."""
     effect = ENTITY_EFFECTS[entity.key.kind]
-    if effect in (Effect.REVOCATION, Effect.CREDENTIAL):
+    if effect in (AccessEffect.REVOCATION, AccessEffect.CREDENTIAL):
         return not revokes(entity)
-    return effect is not Effect.NONE
+    return effect is not AccessEffect.NONE
 
 
 def revokes(entity: Entity) -> bool:
@@ -133,11 +141,78 @@ def revokes(entity: Entity) -> bool:
     kind = KINDS[entity.key.kind]
     value = None if entity.value is None else kind.codec.decode(entity.value)
     match ENTITY_EFFECTS[kind.number]:
-        case Effect.REVOCATION | Effect.LIMIT:
+        case AccessEffect.REVOCATION | AccessEffect.LIMIT:
             return value is not None and value is not False
-        case Effect.CREDENTIAL:
+        case AccessEffect.CREDENTIAL:
             return value is None
-        case Effect.PERMISSION:
+        case AccessEffect.PERMISSION:
             return kind.repeat_rule(value)
         case _:
             return False
+
+
+def is_credential(entity: Entity) -> bool:
+    """Returns whether an entity creates or deletes an identity or a key."""
+    return ENTITY_EFFECTS[entity.key.kind] is AccessEffect.CREDENTIAL
+
+
+def revokes_user(user: User | None) -> bool:
+    """Returns whether a whole user record, which is None after a deletion, takes access away."""
+    return user is None or user.is_disabled
+
+
+def revokes_document(bucket: BucketInfo, name: str) -> bool:
+    """Returns whether the purpose of a bucket's access setting is to take access away."""
+    document = bucket.configurations.get(name)
+    if name == documents.POLICY:
+        return is_denial(document)
+    if name == documents.ACL:
+        return not grants_to_others(document, bucket.owner_id)
+    if name == documents.PUBLIC_ACCESS_BLOCK:
+        block = documents.find_configuration(bucket, name, documents.PublicAccessBlock)
+        return block is not None and block.ignore_public_acls and block.restrict_public_buckets
+    return False
+
+
+def may_document_overtake(bucket: BucketInfo, name: str) -> bool:
+    """Returns whether a bucket's setting grants nothing and expires nothing."""
+    effect = DOCUMENT_EFFECTS.get(name)
+    if effect is AccessEffect.EXPIRY:
+        return name not in bucket.configurations
+    return effect is AccessEffect.NONE or revokes_document(bucket, name)
+
+
+def may_replace_stricter(bucket: BucketInfo, name: str) -> bool:
+    """Returns whether storing a bucket's setting again could undo another region's revocation."""
+    if name in (documents.POLICY, documents.ACL):
+        return not revokes_document(bucket, name)
+    if name in (documents.LOGGING, REPLICATION):
+        return name in bucket.configurations
+    if name == documents.PUBLIC_ACCESS_BLOCK:
+        block = documents.find_configuration(bucket, name, documents.PublicAccessBlock)
+        return block is None or not all(msgspec.structs.astuple(block))
+    if name == documents.OWNERSHIP:
+        controls = documents.find_configuration(bucket, name, documents.OwnershipControls)
+        return controls is None or controls.rule[0].object_ownership != "BucketOwnerEnforced"
+    return False
+
+
+def attribute_may_grant(name: str) -> bool:
+    """Returns whether a change to an attribute of a version may grant access or lift a lock."""
+    return ATTRIBUTE_EFFECTS.get(name, AccessEffect.NONE) is not AccessEffect.NONE
+
+
+def may_attribute_overtake(name: str, metadata: ObjectMetadata) -> bool:
+    """Returns whether an attribute takes no protection away, whatever its earlier value was."""
+    if name == "acl":
+        return not grants_to_others(metadata.acl, metadata.owner_id)
+    if name == "retention":
+        return metadata.retention is not None and metadata.retention.mode == COMPLIANCE
+    if name == "legal_hold":
+        return metadata.legal_hold
+    return ATTRIBUTE_EFFECTS.get(name) is AccessEffect.NONE
+
+
+def grants_to_others(acl: bytes | None, owner_id: str) -> bool:
+    """Returns whether a stored ACL has a grant for anyone but the owner."""
+    return any(grant.grantee_id != owner_id for grant in stored_acl(acl, owner_id).grants)

@@ -13,9 +13,9 @@ from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.s3 import buckets
 from rucket.service.s3.new_objects import make_acl
-from rucket.service.s3.repeated_grants import grants_to_others
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
+from rucket.state.grants.effects import grants_to_others
 from rucket.wire.s3.objects.object_request import (
     accessible_version,
     bucket_of,

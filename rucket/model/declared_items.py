@@ -36,7 +36,7 @@ class DeclaredItems:
     users: Mapping[str, DeclaredGrants] = field(default_factory=dict)
 
 
-def removal_refusal(item: str) -> str:
+def declared_removal_message(item: str) -> str:
     """Returns the error message for a request that would remove a declared item."""
     return (
         f"{item} is declared in the server's settings and would be restored at the next start. "

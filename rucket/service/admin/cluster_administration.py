@@ -29,7 +29,7 @@ from rucket.service.rejection_messages import client_message
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, PauseMoving
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
-from rucket.state.rules.cluster_rules import NODE_COUNT_MIN, removal_refusal
+from rucket.state.rules.cluster_rules import NODE_COUNT_MIN, node_removal_refusal
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -306,7 +306,7 @@ async def remove_node(
         raise NoSuchNode
     with context.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
-    if refusal := removal_refusal(present.values(), present[name], version):
+    if refusal := node_removal_refusal(present.values(), present[name], version):
         # `apply` makes the same check, but a dry run does not reach `apply`.
         raise RegionNeedsNode(client_message(refusal))
     remaining = [

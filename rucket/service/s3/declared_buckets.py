@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import ACL, POLICY
-from rucket.model.declared_items import removal_refusal
+from rucket.model.declared_items import declared_removal_message
 from rucket.model.errors import InvalidBucketState
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def check_configuration_removal(settings: ServiceSettings, bucket: BucketInfo, name: str) -> None:
     """Raises `InvalidBucketState` if the bucket's configuration with this name is declared."""
     if name != ACL and _is_declared(settings, bucket, name):  # A start never restores an ACL.
-        refusal = removal_refusal(f"The {name} configuration of the bucket {bucket.name}")
+        refusal = declared_removal_message(f"The {name} configuration of the bucket {bucket.name}")
         raise InvalidBucketState(f"{refusal} You can replace the configuration without a restart.")
 
 
@@ -26,9 +26,11 @@ def check_bucket_removal(settings: ServiceSettings, bucket: BucketInfo) -> None:
     Other declared buckets may be deleted, because an empty private bucket grants nothing.
     """
     if _is_declared(settings, bucket, POLICY):
-        raise InvalidBucketState(removal_refusal(f"The bucket {bucket.name} with its policy"))
+        raise InvalidBucketState(
+            declared_removal_message(f"The bucket {bucket.name} with its policy")
+        )
     if _is_declared(settings, bucket, ACL):
-        raise InvalidBucketState(removal_refusal(f"The bucket {bucket.name} with its ACL"))
+        raise InvalidBucketState(declared_removal_message(f"The bucket {bucket.name} with its ACL"))
 
 
 def _is_declared(settings: ServiceSettings, bucket: BucketInfo, configuration: str) -> bool:

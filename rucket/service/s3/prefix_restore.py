@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _KEYS_IN_FLIGHT_MAX: Final = 20
 
 
-class Effect(enum.StrEnum):
+class KeyAction(enum.StrEnum):
     """What a restore does with a key."""
 
     REVERTED = enum.auto()
@@ -51,7 +51,7 @@ class KeyResult(NamedTuple):
     """The result for a key. `error` is set if the effect is `FAILED`."""
 
     history: KeyHistory
-    effect: Effect
+    effect: KeyAction
     error: S3Error | None = None
 
 
@@ -90,27 +90,27 @@ class PrefixRestore:
             try:
                 await self._change(history)
             except PreconditionFailed:
-                results[history.key] = KeyResult(history, Effect.CONFLICT)
+                results[history.key] = KeyResult(history, KeyAction.CONFLICT)
             except S3Error as error:
-                results[history.key] = KeyResult(history, Effect.FAILED, error)
+                results[history.key] = KeyResult(history, KeyAction.FAILED, error)
 
-        changes = Effect.REVERTED, Effect.UNDELETED, Effect.DELETED
+        changes = KeyAction.REVERTED, KeyAction.UNDELETED, KeyAction.DELETED
         due = [result.history for result in results.values() if result.effect in changes]
         await for_each_concurrently(context.tasks, due, change, _KEYS_IN_FLIGHT_MAX)
         return list(results.values()), next_cursor
 
-    def _effect(self, history: KeyHistory, as_of: int) -> Effect:
+    def _effect(self, history: KeyHistory, as_of: int) -> KeyAction:
         if self.expired is not None and self.expired.affects(history):
-            return Effect.UNCERTAIN
+            return KeyAction.UNCERTAIN
         if history.is_unchanged:
-            return Effect.UNCHANGED
+            return KeyAction.UNCHANGED
         if history.wanted is None and self.keeps_new:
-            return Effect.KEPT
+            return KeyAction.KEPT
         if max(written_hlc(history.newest), arrival_hlc(history.newest)) > as_of:
-            return Effect.CONFLICT
+            return KeyAction.CONFLICT
         if history.wanted is None:
-            return Effect.DELETED
-        return Effect.UNDELETED if history.newest.is_delete_marker else Effect.REVERTED
+            return KeyAction.DELETED
+        return KeyAction.UNDELETED if history.newest.is_delete_marker else KeyAction.REVERTED
 
     async def _change(self, history: KeyHistory) -> None:
         context, key = self.context, history.key

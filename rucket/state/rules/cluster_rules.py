@@ -60,7 +60,7 @@ def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) 
     version = cluster_version(transaction)
     is_leaving = command.state in (NodeState.LEAVING, NodeState.GONE)
     if version >= JOINING_VERSION and stored and stored.state is NodeState.MEMBER and is_leaving:
-        refusal = removal_refusal(nodes.values(), stored, version)
+        refusal = node_removal_refusal(nodes.values(), stored, version)
         if refusal:
             return Rejected(RegionNeedsNode.code, refusal)
     changes = {
@@ -75,7 +75,7 @@ def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) 
     return Committed(hlc, existed=stored is not None)
 
 
-def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version: int) -> str:
+def node_removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version: int) -> str:
     """Returns the reason why a node cannot be removed, or an empty string if it can.
 
     Only nodes that have joined count toward the minimum cluster size.

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.declared_items import DeclaredGrants, DeclaredItems, removal_refusal
+from rucket.model.declared_items import DeclaredGrants, DeclaredItems, declared_removal_message
 from rucket.model.errors import InvalidInput
 from rucket.service.authorization.admin_actions import is_in_root_account
 from rucket.service.identity.identities import granted_by, suspended_policies
@@ -87,8 +87,8 @@ def check_key_deletion(call: Call, user: Subject, key_id: str) -> None:
 
 def _refusal(item: str) -> InvalidInput:
     return InvalidInput(
-        f"{removal_refusal(item)} To revoke access immediately, disable the user, deactivate the "
-        "access key or add a Deny statement."
+        f"{declared_removal_message(item)} To revoke access immediately, disable the user, "
+        "deactivate the access key or add a Deny statement."
     )
 
 

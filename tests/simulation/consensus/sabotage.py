@@ -100,7 +100,7 @@ PLANTED_BUGS = {
     ),
     "writes don't wait for read leases": WAITS_FOR_NO_LEASE,
     "all nodes may leave": Sabotage(
-        _change, lambda: replaced(cluster_rules, "removal_refusal", lambda *_: "")
+        _change, lambda: replaced(cluster_rules, "node_removal_refusal", lambda *_: "")
     ),
 }
 """Some seed finds each, and soon."""

@@ -55,7 +55,7 @@ def _client_message(rejected):
 def test_a_refused_removal_keeps_its_stored_text_and_is_reworded(extra_nodes, stored, shown):
     nodes = [ClusterNode(name, "", has_joined=True) for name in "abc"] + extra_nodes
 
-    assert cluster_rules.removal_refusal(nodes, nodes[0], NEWEST_CLUSTER_VERSION) == stored
+    assert cluster_rules.node_removal_refusal(nodes, nodes[0], NEWEST_CLUSTER_VERSION) == stored
     assert _client_message(Rejected(RegionNeedsNode.code, stored)) == shown
 
 

@@ -12,7 +12,7 @@ from rucket.model.version_ids import version_id_of
 from rucket.service.authorization.decision import ChangedKey, authorize
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.key_history import ExpiredHistory
-from rucket.service.s3.prefix_restore import Effect, PrefixRestore
+from rucket.service.s3.prefix_restore import KeyAction, PrefixRestore
 from rucket.service.s3.prefix_scan import Cursor, Selection
 from rucket.state.archives import is_archived
 from rucket.wire.http.timestamps import format_iso8601
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _REASONS: Final = {
-    Effect.UNCERTAIN: (
+    KeyAction.UNCERTAIN: (
         "UncertainHistory",
         "A lifecycle rule may have removed the version that was current at that time.",
     ),
-    Effect.CONFLICT: (
+    KeyAction.CONFLICT: (
         "ConcurrentChange",
         "The object was written or deleted after the count began.",
     ),
@@ -82,7 +82,7 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
         warnings.append("No versions were found. Check the spelling of the bucket and the prefix.")
     response = json_response(
         {
-            **{f"{effect}_count": counts[effect] for effect in Effect},
+            **{f"{effect}_count": counts[effect] for effect in KeyAction},
             "failures": list(_failures(results)),
             "warnings": warnings,
             "next_token": next_cursor and next_cursor.token(),
@@ -94,7 +94,7 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
         response.deleted = [
             DeletedKey(history.key, "")
             for history, effect, _ in results
-            if effect is Effect.DELETED
+            if effect is KeyAction.DELETED
         ]
         if request.trail is not None:
             request.trail.changed += _changes(results)
@@ -103,7 +103,11 @@ async def restore_prefix(request: S3Request, context: ServiceContext) -> S3Respo
 
 def _changes(results: list[KeyResult]) -> Iterator[ChangedKey]:
     for history, effect, error in results:
-        if error is not None or effect in {Effect.REVERTED, Effect.UNDELETED, Effect.DELETED}:
+        if error is not None or effect in {
+            KeyAction.REVERTED,
+            KeyAction.UNDELETED,
+            KeyAction.DELETED,
+        }:
             restored = "" if history.wanted is None else version_id_of(history.wanted)
             yield ChangedKey(
                 str(effect), history.key, restored, "" if error is None else error.code
@@ -145,6 +149,6 @@ def _warnings(
     if any(
         history.wanted is not None and is_archived(history.wanted, now_ms)
         for history, effect, _ in results
-        if effect in {Effect.REVERTED, Effect.UNDELETED}
+        if effect in {KeyAction.REVERTED, KeyAction.UNDELETED}
     ):
         yield "Some earlier versions are archived. You need RestoreObject to read them afterwards."

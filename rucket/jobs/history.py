@@ -11,7 +11,7 @@ from rucket.model.holds import Hold, HoldReason, Holds
 from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
-from rucket.service.geo.comparison.notes import confirmed_by_all, record_purge
+from rucket.service.geo.comparison import notes
 from rucket.service.geo.grant_order import lost_grant_holds
 from rucket.service.geo.watermarks import replicated_by_all
 from rucket.state.causality import deletion_hlc
@@ -25,18 +25,13 @@ from rucket.state.rows import (
     key_of_upload_row,
     prefix_end,
 )
+from rucket.state.tombstones import decode_history_key
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from rucket.service.context import ServiceContext
-
-TOMBSTONE_MS_MIN: Final = 24 * 60 * 60 * 1000
-"""Minimum time for which a tombstone is kept.
-
-Older changes may still be in transit when the last region learns of a deletion. This time allows
-those changes to arrive.
-"""
+    from rucket.service.geo.old_state import OldStateGuard
 
 _ABANDONED_AFTER_MS: Final = 7 * 24 * 60 * 60 * 1000
 """If a region is unreachable for longer than this, it must restart its unfinished transfers."""
@@ -54,7 +49,9 @@ _UNCOMPARED: Final = Hold(
 )
 
 
-def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
+def history_job(
+    context: ServiceContext, guard: OldStateGuard, conflict_ms: int, interval_s: float = _INTERVAL_S
+) -> Job:
     """Returns the job that expires replication history.
 
     `conflict_ms` specifies how long the losing version of a conflict is kept. The job also lists
@@ -72,7 +69,7 @@ def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _
         nonlocal found
         holds = Holds()
         count = await abort_abandoned_transfers(context, holds)
-        count += await expire_history(context, conflict_ms, holds)
+        count += await expire_history(context, guard, conflict_ms, holds)
         found = holds
         return count
 
@@ -89,7 +86,7 @@ def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _
 
 
 async def expire_history(
-    context: ServiceContext, conflict_ms: int, holds: Holds | None = None
+    context: ServiceContext, guard: OldStateGuard, conflict_ms: int, holds: Holds | None = None
 ) -> int:
     """Removes expired conflicts and obsolete tombstones. A tombstone is obsolete once no region can
     still send the deleted version, and a later comparison with every region has been clean.
@@ -104,13 +101,13 @@ async def expire_history(
     now_ms = context.clock.wall_ms()
     with context.index.snapshot() as snapshot:
         replicated_hlc = replicated_by_all(snapshot, context.settings.other_regions)
-        confirmed_hlc = confirmed_by_all(snapshot, context.settings.other_regions)
+        confirmed_hlc = notes.confirmed_by_all(snapshot, context.settings.other_regions)
     conflict_cutoff_hlc = (now_ms - conflict_ms) << 16
     if not context.settings.other_regions:
         # No region can confirm a deletion, but replication may be switched on again.
         replicated_hlc = confirmed_hlc = conflict_cutoff_hlc
-    tombstone_cutoff_hlc = min((now_ms - TOMBSTONE_MS_MIN) << 16, confirmed_hlc + 1)
-    overdue_hlc = (now_ms - TOMBSTONE_MS_MIN) << 16
+    tombstone_cutoff_hlc = min((now_ms - notes.TOMBSTONE_MS_MIN) << 16, confirmed_hlc + 1)
+    overdue_hlc = (now_ms - notes.TOMBSTONE_MS_MIN) << 16
 
     def expired_conflict_hlc(value: bytes) -> int | None:
         noted_hlc = CONFLICT.decode(value).noted_hlc
@@ -129,12 +126,15 @@ async def expire_history(
                 holds.add(_UNCOMPARED)
         return None
 
-    count = await _expire_rows(context, Table.CONFLICTS, expired_conflict_hlc, holds)
-    return count + await _expire_rows(context, Table.TOMBSTONES, expired_tombstone_hlc, holds)
+    count = await _expire_rows(context, guard, Table.CONFLICTS, expired_conflict_hlc, holds)
+    return count + await _expire_rows(
+        context, guard, Table.TOMBSTONES, expired_tombstone_hlc, holds
+    )
 
 
 async def _expire_rows(
     context: ServiceContext,
+    guard: OldStateGuard,
     table: Table,
     expired_hlc_of: Callable[[bytes], int | None],
     holds: Holds,
@@ -148,11 +148,13 @@ async def _expire_rows(
     while True:
         rows = await context.index.query(scan_table, table, start, None, _ROWS_PER_STEP)
         candidates = [(key, _read_row(expired_hlc_of, value, holds)) for key, value in rows]
-        old = tuple(ForgottenRow(key, hlc) for key, hlc in candidates if hlc is not None)
+        old = _permitted(
+            guard, [ForgottenRow(key, hlc) for key, hlc in candidates if hlc is not None], holds
+        )
         if old and table is Table.TOMBSTONES:
             values = dict(rows)
             purged = (TOMBSTONE.decode(values[each.key]) for each in old)
-            await record_purge(context, max(map(deletion_hlc, purged)))
+            await notes.record_purge(context, max(map(deletion_hlc, purged)))
         if old:
             commit_id = new_commit_id(context)
             field = "conflicts" if table is Table.CONFLICTS else "tombstones"
@@ -162,6 +164,24 @@ async def _expire_rows(
             return count
         start = rows[-1][0] + b"\0"
         await context.tasks.sleep(0)
+
+
+def _permitted(
+    guard: OldStateGuard, rows: Sequence[ForgottenRow], holds: Holds
+) -> tuple[ForgottenRow, ...]:
+    """Returns the expired rows that old state cannot have made look obsolete."""
+    if not rows:
+        return ()
+    if (hold := guard.hold()) is not None:
+        holds.add(hold)
+        return ()
+    hold_on, permitted = guard.undecided_holds(), []
+    for row in rows:
+        if (hold := hold_on(*decode_history_key(row.key)[:2])) is None:
+            permitted.append(row)
+        else:
+            holds.add(hold)
+    return tuple(permitted)
 
 
 def _read_row(read: Callable[[bytes], int | None], value: bytes, holds: Holds) -> int | None:

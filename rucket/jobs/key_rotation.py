@@ -13,6 +13,8 @@ from __future__ import annotations
 
 import logging
 import math
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, StepResult
@@ -37,15 +39,17 @@ from rucket.state.master_key_usage import (
     counted_tables,
     key_usage,
 )
-from rucket.state.master_keys import master_keys
+from rucket.state.master_keys import KeyState, key_state, master_keys
 from rucket.state.outcomes import Committed
 from rucket.state.rows import CONTENT
 
 if TYPE_CHECKING:
+    from rucket.model.holds import Hold
     from rucket.model.records import Record
     from rucket.observe.job_metrics import RotationMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.key_ring import KeyRing
+    from rucket.service.geo.old_state import OldStateGuard
 
 ROWS_PER_STEP: Final = 500
 REWRAPS_IN_FLIGHT_MAX: Final = 32
@@ -61,18 +65,30 @@ _LOGGED_ERRORS_MAX: Final = 10
 _logger = logging.getLogger(__name__)
 
 
-def rotation_job(context: ServiceContext, observer: RotationMetrics) -> Job | None:
+def rotation_job(
+    context: ServiceContext, guard: OldStateGuard, observer: RotationMetrics
+) -> Job | None:
     """Returns the job that counts and rewraps data keys, or None if there is no master key."""
     ring = context.encryption.ring
     if ring is None:
         return None
     passes = _RotationPasses(context, ring, observer)
+
+    def retirement_holds() -> list[Hold]:
+        with suppress(OperatingError):
+            for key_id in ring.key_ids[1:]:
+                state = context.index.read(partial(key_state, key_id=key_id))
+                if state is KeyState.RETIRING and (hold := guard.hold()) is not None:
+                    return [hold]
+        return []
+
     return Job(
         name=JobName.KEY_ROTATION,
         step=passes.step,
         unit="data keys",
         leader_only=True,
         retry_s=_RETRY_S,
+        holds=retirement_holds,
     )
 
 

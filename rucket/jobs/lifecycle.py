@@ -49,7 +49,8 @@ from rucket.service.bucket_replication.status import (
     awaits_tag_replication,
 )
 from rucket.service.geo.catch_up import CatchUp
-from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, record_removal_of_peers
+from rucket.service.geo.former_peers import record_removal_of_peers
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.geo.placement import is_home_region
 from rucket.service.s3.buckets import iter_buckets
 from rucket.service.s3.lifecycle_rules import (
@@ -100,7 +101,6 @@ class LifecyclePass:
             (`RegionHandshake`).
         regions: All other regions, whose changes must arrive before an action is performed.
         region_tasks: Runs the blocking calls to those regions.
-        rejoin_ms: See `CatchUp`.
     """
 
     def __init__(
@@ -111,14 +111,12 @@ class LifecyclePass:
         replicated_by: Callable[[str], Mapping[str, int] | None] = lambda _: None,
         regions: Sequence[PeerRegion] = (),
         region_tasks: Tasks | None = None,
-        *,
-        rejoin_ms: int = DEFAULT_REJOIN_MS,
     ) -> None:
         self._context = context
         self._replicated_by = replicated_by
         self._observer = observer
         self._day_ms = day_ms
-        self._catch_up = CatchUp(context, regions, region_tasks or context.tasks, rejoin_ms)
+        self._catch_up = CatchUp(context, OldStateGuard(context, regions, region_tasks))
         self._progress = PassProgress(context)
         self._resumed = Progress()  # The progress from which the last run started.
         self._started_ms = 0

@@ -149,18 +149,20 @@ class BucketActions:
         self.hold(HoldReason.FAILING, detail, key)
 
     def _effect(self, due: DueAction) -> Effect:
-        if isinstance(due, DueTransition):
-            return Effect(due.key)
         if isinstance(due, DueAbort):
             return Effect(deletes_data=True)
-        is_newest, is_marker = due.examined.newer is None, due.metadata.is_delete_marker
+        is_newest = due.examined.newer is None
+        noncurrent = None if is_newest else due.examined.name
+        if isinstance(due, DueTransition):
+            return Effect(due.key, noncurrent=noncurrent)
+        is_marker = due.metadata.is_delete_marker
         return Effect(
             due.key,
             deletes_data=True,
             hlc=due.examined.name.hlc,
             adds_marker=is_newest and not is_marker and bool(self._bucket.versioning),
             removes_last_marker=is_newest and is_marker,
-            is_noncurrent=not is_newest,
+            noncurrent=noncurrent,
         )
 
     async def _attempt(self, due: DueAction, confirmation: Confirmation) -> None:

@@ -4,7 +4,7 @@
 
     all buckets   this node may lack any change (`rucket.service.geo.catch_up`)
     one bucket    another region has newer settings for the bucket
-    one key       another region has a version, attribute or deletion that has not arrived
+    one key       the key differs from another region (`rucket.service.geo.old_state`)
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.holds import Hold, HoldReason
 from rucket.ports.index import Table, read_ahead
 from rucket.service.database_holds import database_hold
-from rucket.service.geo.comparison.notes import may_lack_version
-from rucket.service.geo.rejoining import may_rejoin
+from rucket.service.geo.compatibility.key_histories import may_have_unseen_version
+from rucket.service.geo.old_state import undecided_hold
 from rucket.state.causality import deletion_hlc
 from rucket.state.inspection.recount import all_rows
+from rucket.state.object_versions import name_of
 from rucket.state.rows import TOMBSTONE
 from rucket.state.tombstones import decode_history_key, history_key
 
@@ -37,8 +38,8 @@ class Effect(NamedTuple):
     Attributes:
         key: The affected object. Empty for an upload, which exists only in this region.
         hlc: The timestamp of the expiring version. Any older version must arrive first.
-        is_noncurrent: Whether a noncurrent version expires. Additional versions cannot prevent
-            that, and they may need its space.
+        noncurrent: The affected version, if it is noncurrent. Additional versions cannot prevent
+            its expiration, and they may need its space.
     """
 
     key: str = ""
@@ -46,20 +47,7 @@ class Effect(NamedTuple):
     hlc: int = 0
     adds_marker: bool = False
     removes_last_marker: bool = False
-    is_noncurrent: bool = False
-
-
-class _Doubts(NamedTuple):
-    """The reasons to ask other regions about a key, even if no region is lagging.
-
-    Attributes:
-        may_lack_version: A new marker would hide that version, and a removal would expose it.
-        undelivered: The deleted versions that would become current in another region without the
-            key's last marker.
-    """
-
-    may_lack_version: bool
-    undelivered: list[VersionName]
+    noncurrent: VersionName | None = None
 
 
 class BucketHolds:
@@ -69,7 +57,7 @@ class BucketHolds:
         self._context = context
         self._catch_up = catch_up
         self._bucket = bucket
-        self._asked: tuple[Confirmation, set[str], list[str]] | None = None
+        self._asked: tuple[Confirmation, set[str], set[str]] | None = None
         self._responses: dict[str, Differences] = {}
 
     async def find(self, effects: Sequence[Effect]) -> tuple[Confirmation, list[Hold | None]]:
@@ -81,83 +69,83 @@ class BucketHolds:
         context = self._context
         confirmation = await self._catch_up.confirm(max(each.hlc for each in effects))
         unconfirmed = await database_hold(context)
-        doubts: dict[str, _Doubts] = {}
-        if markers := [each for each in effects if each.adds_marker or each.removes_last_marker]:
-            doubts = await context.index.query(self._find_doubts, markers, confirmation)
-        await self._ask(confirmation, {each.key for each in effects if each.key}, sorted(doubts))
-        # Rejoining undoes the deletions of a restored region, but it replicates new markers.
-        is_detached = context.index.read(lambda rows: may_rejoin(rows, context.clock.wall_ms()))
-        holds: list[Hold | None] = []
-        for effect in effects:
-            if effect.deletes_data and unconfirmed is not None:
-                holds.append(unconfirmed)
-            elif effect.adds_marker and is_detached:
-                detail = "this restored region may still rejoin the other regions"
-                holds.append(Hold(HoldReason.NOT_JOINED, detail, self._bucket.name, effect.key))
-            else:
-                is_marker = effect.adds_marker or effect.removes_last_marker
-                doubt = doubts.get(effect.key) if is_marker else None
-                holds.append(self._region_hold(effect, doubt, confirmation))
+        undelivered: dict[str, list[VersionName]] = {}
+        if confirmation.reports:
+            if emptied := [each.key for each in effects if each.removes_last_marker]:
+                undelivered = await context.index.query(self._undelivered, emptied, confirmation)
+            await self._ask(confirmation, {it.key for it in effects if it.key}, set(undelivered))
+        holds = [
+            unconfirmed
+            if effect.deletes_data and unconfirmed is not None
+            else self._region_hold(effect, undelivered.get(effect.key, ()), confirmation)
+            for effect in effects
+        ]
         return (self._catch_up.confirmation if self._responses else confirmation), holds
 
-    def _find_doubts(
-        self, snapshot: Snapshot, effects: Sequence[Effect], confirmation: Confirmation
-    ) -> dict[str, _Doubts]:
-        name, regions = self._bucket.name, self._context.settings.other_regions
+    def _undelivered(
+        self, snapshot: Snapshot, keys: Sequence[str], confirmation: Confirmation
+    ) -> dict[str, list[VersionName]]:
+        """Returns the deleted versions of each key that another region may still have.
 
-        def doubts_about(rows: Snapshot, effect: Effect) -> _Doubts:
-            doubts = _Doubts(may_lack_version(rows, regions, name, effect.key), [])
-            if effect.removes_last_marker:
-                history = all_rows(rows, Table.TOMBSTONES, history_key(name, effect.key))
-                for row_key, value in history:
-                    tombstone = TOMBSTONE.decode(value)
-                    delivered_hlc = confirmation.delivered.get(tombstone.region)
-                    if delivered_hlc is not None and deletion_hlc(tombstone) > delivered_hlc:
-                        doubts.undelivered.append(decode_history_key(row_key)[2])
-            return doubts
+        Such a version would become current there without the key's last marker.
+        """
 
-        return {
-            effect.key: doubts
-            for effect in read_ahead(snapshot, effects, doubts_about)
-            if any(doubts := doubts_about(snapshot, effect))
-        }
+        def find(rows: Snapshot, key: str) -> list[VersionName]:
+            names = []
+            history = all_rows(rows, Table.TOMBSTONES, history_key(self._bucket.name, key))
+            for row_key, value in history:
+                tombstone = TOMBSTONE.decode(value)
+                delivered_hlc = confirmation.delivered.get(tombstone.region)
+                if delivered_hlc is not None and deletion_hlc(tombstone) > delivered_hlc:
+                    names.append(decode_history_key(row_key)[2])
+            return names
 
-    async def _ask(self, confirmation: Confirmation, keys: set[str], doubtful: list[str]) -> None:
+        found = {key: find(snapshot, key) for key in read_ahead(snapshot, keys, find)}
+        return {key: names for key, names in found.items() if names}
+
+    async def _ask(self, confirmation: Confirmation, keys: set[str], emptied: set[str]) -> None:
         """Updates the responses, which are reused for the versions of a key with a long history."""
         if self._asked is not None:
-            asked_under, asked_keys, asked_doubtful = self._asked
-            if asked_under is confirmation and keys <= asked_keys and doubtful == asked_doubtful:
+            asked_under, asked_keys, asked_emptied = self._asked
+            if asked_under is confirmation and keys <= asked_keys and emptied == asked_emptied:
                 return
         self._asked, self._responses = None, {}
-        for region in confirmation.queryable:
-            is_lagging = region in confirmation.lagging
-            if is_lagging or doubtful:
+        for region in confirmation.reports:
+            if keys or region in confirmation.lagging:
                 self._responses[region] = await self._catch_up.differences(
-                    region, self._bucket, sorted(keys) if is_lagging else doubtful, doubtful
+                    region, self._bucket, sorted(keys), emptied
                 )
-        self._asked = self._catch_up.confirmation, keys, doubtful
+        self._asked = self._catch_up.confirmation, keys, emptied
 
     def _region_hold(
-        self, effect: Effect, doubts: _Doubts | None, confirmation: Confirmation
+        self, effect: Effect, undelivered: Sequence[VersionName], confirmation: Confirmation
     ) -> Hold | None:
         bucket, key = self._bucket.name, effect.key
-        for region in confirmation.lagging:
-            found = self._responses[region]
-            if found.has_newer_settings:
+        for region, found in self._responses.items():
+            if found.has_newer_settings and region in confirmation.lagging:
                 detail = f"new settings for bucket {bucket} have not arrived from region {region}"
                 return Hold(HoldReason.REGION_BEHIND, detail, bucket)
-            if key in (found.revised_keys if effect.is_noncurrent else found.changed_keys):
-                detail = f"a change to {bucket}/{key} has not arrived from region {region}"
+            if key in found.undecided_keys:
+                return undecided_hold(region, bucket, key)
+            if detail := _difference(effect, undelivered, found):
+                detail = detail.format(name=f"{bucket}/{key}", region=region)
                 return Hold(HoldReason.REGION_BEHIND, detail, bucket, key)
-        if doubts is None:
-            return None
-        for region in self._context.settings.other_regions:
-            response = self._responses.get(region)
-            if doubts.may_lack_version and (response is None or key in response.changed_keys):
+            is_marker = effect.adds_marker or effect.removes_last_marker
+            if is_marker and may_have_unseen_version(
+                self._context, confirmation.reports[region], bucket, key
+            ):
                 detail = f"region {region} may have a version of {bucket}/{key} that is not here"
                 return Hold(HoldReason.REGIONS_UNCOMPARED, detail, bucket, key)
-            known = () if response is None else response.tombstones
-            if any((key, version) not in known for version in doubts.undelivered):
-                detail = f"region {region} may still have a deleted version of {bucket}/{key}"
-                return Hold(HoldReason.REGION_BEHIND, detail, bucket, key)
         return None
+
+
+def _difference(effect: Effect, undelivered: Sequence[VersionName], found: Differences) -> str:
+    """Returns the template of the reason why another region's state forbids an action, if any."""
+    key, newest = effect.key, found.newest.get(effect.key)
+    if key in (found.changed_keys if effect.noncurrent is None else found.revised_keys):
+        return "a change to {name} has not arrived from region {region}"
+    if effect.deletes_data and newest is not None and name_of(newest) == effect.noncurrent:
+        return "a noncurrent version of {name} is still the current version in region {region}"
+    if effect.removes_last_marker and any((key, it) not in found.tombstones for it in undelivered):
+        return "region {region} may still have a deleted version of {name}"
+    return ""

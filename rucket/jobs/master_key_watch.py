@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
     from rucket.observe.master_key_metrics import MasterKeyMetrics
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.old_state import OldStateGuard
 
 POLL_INTERVAL_S: Final = 1.0
 
@@ -61,8 +62,13 @@ class MasterKeyWatch:
     """Keeps the cluster's state, the registry and the metrics consistent with a node's keys."""
 
     def __init__(
-        self, context: ServiceContext, registry: RequiredKeys, metrics: MasterKeyMetrics
+        self,
+        context: ServiceContext,
+        guard: OldStateGuard,
+        registry: RequiredKeys,
+        metrics: MasterKeyMetrics,
     ) -> None:
+        self._guard = guard
         self._context = context
         self._registry = registry
         self._metrics = metrics
@@ -185,6 +191,8 @@ class MasterKeyWatch:
     async def _retire(self, key_id: bytes) -> None:
         """Unregisters a key that no row uses, and logs when all nodes have done so."""
         if key_id in self._registered:
+            if self._guard.hold() is not None:
+                return  # The `key-rotation` job reports the hold.
             if not await self._has_state(key_id, KeyState.RETIRING, KeyState.UNUSED):
                 return
             await self._context.tasks.run_blocking(self._registry.remove, [key_id])

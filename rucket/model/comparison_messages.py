@@ -114,6 +114,14 @@ class PassReport(Record, frozen=True):
         """Whether the pass left no difference."""
         return not self.unrepaired_count and not self.undecided_count
 
+    def may_be_undecided(self, bucket: str, key: str) -> bool:
+        """Returns whether a key has an undecided version, or may have one that is not listed."""
+        # A pass visits the buckets in the order of their names.
+        is_truncated = self.undecided_count > len(self.gaps) > 0
+        if is_truncated and bucket >= self.gaps[-1].bucket:
+            return True
+        return any(gap.key == key and gap.bucket == bucket for gap in self.gaps)
+
 
 class StatusQuery(Record, frozen=True, tag=1):
     """Requests the receiver's status.

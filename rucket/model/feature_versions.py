@@ -66,3 +66,5 @@ RESTRICTIONS_VERSION: Final = 7  # Restrictions overtake object data between reg
 SHARED_COUNTS_VERSION: Final = 7  # With a database, one node counts the unavailable replicas.
 SUMMARIES_VERSION: Final = 7  # Segments and mirrors have summaries.
 TRANSFERS_VERSION: Final = 7  # A region receives medium objects whole, and pieces of any size.
+
+HELD_KEYS_VERSION: Final = 8  # Bucket replication defers the keys that may have old state.

@@ -101,6 +101,8 @@ class RegionHandshake(Record, frozen=True):
         authorization_epoch: the timestamp of the region's last change to a user, policy or bucket.
             This is 0 if the region's release or cluster version does not record it.
         claimed: the requester's log position when it last reported a permission change.
+        position_hlc: the timestamp of this region's stream position for the requester. Unlike
+            `told`, it is not lowered by pending versions. This is 0 if the release omits it.
     """
 
     protocol_version: int
@@ -113,6 +115,7 @@ class RegionHandshake(Record, frozen=True):
     cluster_version: int = 0
     authorization_epoch: Hlc = 0
     claimed: StreamPosition | None = None
+    position_hlc: Hlc = 0
 
 
 class SentKey(Record, frozen=True):

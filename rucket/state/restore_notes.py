@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
-from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM, ordered
+from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM, ordered
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
@@ -31,3 +31,10 @@ def is_recorded_restore(snapshot: Snapshot) -> bool:
 def may_have_unrecorded_changes(snapshot: Snapshot) -> bool:
     """Returns whether an earlier release may have restored this region and then changed it."""
     return is_restored_region(snapshot) and not is_recorded_restore(snapshot)
+
+
+def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
+    """Returns whether a region's backup was restored, and the store is still expected to rejoin."""
+    deadline = restore_note(snapshot, REJOIN_DEADLINE)
+    is_expected = deadline is not None and now_ms < int.from_bytes(deadline)
+    return is_expected and not snapshot.get(Table.META, JOINED_REGION_NAME)

@@ -1,5 +1,6 @@
 """Real servers that were removed from a deployment, or restored from the backup of a region."""
 
+import json
 from contextlib import ExitStack
 
 import pytest
@@ -7,21 +8,14 @@ import pytest
 from tests.support.clients import regional_client
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
-from tests.support.raw_http import RawClient
 from tests.support.regions import NAMES, Regions, rucket_output
-from tests.support.server import ROOT, RucketProcess
+from tests.support.server import RucketProcess
 
 EU, US = NAMES
 
 
 def _keys(client, bucket="bucket"):
     return [each["Key"] for each in client.list_objects_v2(Bucket=bucket).get("Contents", ())]
-
-
-def _move(server, source, destination):
-    with RawClient(server.endpoint, EU, ROOT) as client:
-        headers = {"x-amz-copy-source": source}
-        assert client.request("POST", f"{destination}?x-rucket-move=", headers).status == 200
 
 
 def _share(regions, eu, *keys):
@@ -90,30 +84,64 @@ def test_a_deletion_right_after_a_restore_reaches_the_other_region(tmp_path):
         assert _keys(regional_client(restored, EU)) == ["kept"]
 
 
+def _jobs(server, name):
+    listing = json.loads(rucket_output("admin", "job", "list", "-e", server.endpoint, "-f", "json"))
+    return [job for jobs in listing["nodes"].values() for job in jobs if job["name"] == name]
+
+
+def _holds(server, job_name):
+    return [(it["reason"], it["scope"]) for job in _jobs(server, job_name) for it in job["holds"]]
+
+
 @pytest.mark.slow
-def test_the_advice_ends_the_wait_for_a_moved_object_that_expired_before_the_rejoin(tmp_path):
+def test_a_restored_home_region_expires_no_recovered_object(tmp_path):
+    lifecycle = {"lifecycle": {"interval_s": 1, "day_s": 1}}
     regions = _backed_up_regions(tmp_path)
-    rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}
+    regions.servers[US].timers = {
+        "rucket.service.geo.comparison.notes.TOMBSTONE_MS_MIN": 1000,
+        "rucket.jobs.regions.handshakes._SENT_NOTE_INTERVAL_MS": 0,
+    }
+    rule = {"Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
     with ExitStack() as stack:
         eu, us = regions.start(stack)
-        eu.create_bucket(Bucket="trash")
-        eu.put_bucket_lifecycle_configuration(
-            Bucket="trash", LifecycleConfiguration={"Rules": [rule]}
-        )
         eu.create_bucket(Bucket="bucket")
         eu.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
-        version_id = eu.put_object(Bucket="bucket", Key="key", Body=b"x")["VersionId"]
+        eu.put_bucket_lifecycle_configuration(
+            Bucket="bucket", LifecycleConfiguration={"Rules": [rule]}
+        )
+        for key in ("recovered", "rewritten", "rewritten"):
+            eu.put_object(Bucket="bucket", Key=key, Body=b"x")
+        marker = eu.delete_object(Bucket="bucket", Key="recovered")["VersionId"]
         regions.await_same("bucket")
-        restored = _restore(tmp_path, stack, regions, storage={"lifecycle": {"interval_s": 1}})
-        _move(restored, "/bucket/key", "/trash/key")
-        client = regional_client(restored, EU)
-        wait_until(lambda: not _keys(client, "trash"), "the moved object has expired")
+        config = str(regions.servers[EU].config_path)
+        wait_until(lambda: run_rucket("backup", "-c", config).returncode == 0, "a new backup")
+        us.delete_object(Bucket="bucket", Key="recovered", VersionId=marker)
+        healthy = regions.servers[US]
+
+        def has_purged():
+            us.put_object(Bucket="bucket", Key="progress", Body=b"")
+            eu.put_object(Bucket="bucket", Key="progress", Body=b"")
+            rucket_output("geo", "verify", "-e", healthy.endpoint)
+            rucket_output("admin", "job", "start", "history", "-e", healthy.endpoint)
+            return any(job["done_count"] for job in _jobs(healthy, "history"))
+
+        wait_until(has_purged, "the tombstone is purged")
+        regions.servers[EU].kill()
+        restored = _start_replacement(tmp_path, stack, storage=lifecycle)
+        rucket_output("restore", str(tmp_path / "backup"), "-c", str(restored.config_path))
+        detached = [("regions-unconfigured", "everything")]
+        wait_until(lambda: _holds(restored, "lifecycle") == detached, "the rules wait")
         restored.stop()
-        restored = _start_replacement(tmp_path, stack, geo=regions.geo)
+        restored = _start_replacement(tmp_path, stack, geo=regions.geo, storage=lifecycle)
 
-        report = run_rucket("geo", "verify", "-e", restored.endpoint).stdout
-        assert _keys(us) == ["key"]
-        assert "delete the moved version by its ID" in report
+        def count_versions(key):
+            return len(us.list_object_versions(Bucket="bucket", Prefix=key).get("Versions", ()))
 
-        us.delete_object(Bucket="bucket", Key="key", VersionId=version_id)
-        rucket_output("geo", "verify", "-e", restored.endpoint)
+        undecided = ("regions-uncompared", "bucket/recovered")
+        wait_until(lambda: undecided in _holds(restored, "lifecycle"), "the key is held")
+        wait_until(lambda: count_versions("rewritten") == 1, "the other keys expire")
+        assert run_rucket("geo", "verify", "-e", restored.endpoint).returncode == 1
+        rucket_output("geo", "resolve", "delete", "bucket", "--yes", "-e", restored.endpoint)
+        wait_until(lambda: not _holds(restored, "lifecycle"), "the hold ends")
+        for client in (us, regional_client(restored, EU)):
+            assert client.get_object(Bucket="bucket", Key="recovered")["Body"].read() == b"x"

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.bucket_replication.follower import Follower, replication_job, unknown_targets_job
+from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
@@ -24,13 +26,14 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.service.bucket_replication.targets import ReplicaTarget
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.old_state import OldStateGuard
 
 LARGE_OBJECT_CONCURRENCY: Final = 2
 """How many large objects can be sent to a target at once, in addition to small objects."""
 
 
 def build_replication(
-    settings: Settings, context: ServiceContext, resources: JobResources
+    settings: Settings, context: ServiceContext, guard: OldStateGuard, resources: JobResources
 ) -> tuple[list[Job], list[BacklogWatch]]:
     """Builds the replication jobs and their backlog monitors.
 
@@ -61,13 +64,21 @@ def build_replication(
             destination = RemoteTarget(context, name, s3, throttle.wait_s)
             lanes = Lanes(LARGE_SIZE_BYTES_MIN)
         observer = metrics.for_target(name)
-        sender = Sender(context, name, destination, observer, replication.objects_at_once, lanes)
+        held, concurrency = HeldKeys(context, guard), replication.objects_at_once
+        sender = Sender(context, name, destination, observer, concurrency, held, lanes)
         follower, large_objects = Follower(sender, tails[0], tasks), LargeObjects(sender)
         backlogs.append(BacklogWatch(context, tasks, follower, tails[1]))
         title = name or "this server"
-        jobs.append(replication_job(title, follower.step, observer))
+        step = follower.step if large_count else partial(_both, follower, large_objects, lanes)
+        jobs.append(replication_job(title, step, observer, held))
         jobs += [
             replication_job(f"{title}, large objects {number}", large_objects.step, observer)
             for number in range(1, large_count + 1)
         ]
     return jobs, backlogs
+
+
+async def _both(follower: Follower, large_objects: LargeObjects, lanes: Lanes) -> int:
+    """Runs the only job of the local target, which rarely has deferred keys."""
+    count = await follower.step()
+    return count + (await large_objects.step() if lanes.deferred else 0)

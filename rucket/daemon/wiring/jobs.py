@@ -23,7 +23,7 @@ from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.refetch import build_refetch
-from rucket.daemon.wiring.regions import build_streams
+from rucket.daemon.wiring.regions import build_old_state_guard, build_streams
 from rucket.daemon.wiring.replicas import (
     build_missing_replica_counter,
     build_replica_repair,
@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.ports.replicas import DiskUsage
     from rucket.ports.tasks import Task, Tasks
+    from rucket.service.geo.old_state import OldStateGuard
 
 NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
 
@@ -106,7 +107,8 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     throttle = Throttle(context.clock, resources.threads, settings.jobs.max_bytes_per_s)
     members = None if cluster is None else cluster.members
     governor = build_governor(resources, members)
-    replication, backlogs = build_replication(settings, context, resources)
+    guard = build_old_state_guard(ports)
+    replication, backlogs = build_replication(settings, context, guard, resources)
     streams = build_streams(settings, ports)
     backlogs += [each.backlog for each in streams]
     freshness = IndexFreshness(context, partial(_refresh_nodes, settings, ports))
@@ -160,12 +162,12 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     jobs += build_notification_jobs(settings, ports)
     audits = build_audit_deliveries(context, resources)
     jobs += [each.job() for each in audits]
-    rotation = build_rotation(ports)
+    rotation = build_rotation(ports, guard)
     if rotation is not None:
         jobs.append(rotation)
     if settings.backup.target:
         jobs.append(build_backup_job(settings, ports))
-    monitors = _local_monitors(ports, freshness, backlogs)
+    monitors = _local_monitors(ports, guard, freshness, backlogs)
     monitors.append(("governor", governor.run))
     monitors += [] if references is None else [("reference-audit", references.run)]
     monitors += [("audit-backlog", each.watch) for each in audits]
@@ -176,14 +178,15 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
     has_history = context.index.read(records_changes)
     if streams or has_history:
-        jobs.append(history_job(expiring.context, round(settings.geo.conflict_days * _DAY_MS)))
+        conflict_ms = round(settings.geo.conflict_days * _DAY_MS)
+        jobs.append(history_job(expiring.context, guard, conflict_ms))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.restrictions.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]
     if streams:
         refetch_jobs, loss_watch = build_refetch(settings, ports, throttle)
         jobs += refetch_jobs
-        monitors.append(("loss-watch", loss_watch.run))
+        monitors += [("loss-watch", loss_watch.run), ("old-state", guard.watch)]
     return NodeJobs(jobs, monitors, streams, freshness)
 
 
@@ -226,7 +229,10 @@ def _cluster_jobs(
 
 
 def _local_monitors(
-    ports: JobPorts, freshness: IndexFreshness, backlogs: Sequence[BacklogWatch]
+    ports: JobPorts,
+    guard: OldStateGuard,
+    freshness: IndexFreshness,
+    backlogs: Sequence[BacklogWatch],
 ) -> list[NamedMonitor]:
     context = ports.context
 
@@ -234,7 +240,7 @@ def _local_monitors(
         return freshness() and ports.is_scanner()
 
     return [
-        ("master-keys", build_master_key_watch(ports).run),
+        ("master-keys", build_master_key_watch(ports, guard).run),
         ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), should_measure)),
         *(
             ("removed-segments", partial(close_removed_segments, context.tasks, number, blobs))

@@ -27,6 +27,7 @@ from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
 from rucket.wire.internode.region_server import IN_MEMORY_BYTES_MAX, RegionsApp
@@ -179,6 +180,14 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         )
         streams.append(StreamParts(name, stream, backlog, comparison, lane))
     return streams
+
+
+def build_old_state_guard(job_ports: JobPorts) -> OldStateGuard:
+    """Builds the guard that the jobs of the maintenance process share."""
+    context, resources = job_ports.context, job_ports.resources
+    regions = list(resources.connect_regions().values())
+    tasks = resources.create_tasks(1, is_awaited=False) if regions else None
+    return OldStateGuard(context, regions, tasks)
 
 
 def _lane_ports(job_ports: JobPorts, client: PeerRegion, observer: RegionMetrics) -> StreamPorts:

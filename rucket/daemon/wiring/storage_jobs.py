@@ -39,7 +39,6 @@ from rucket.observe.job_metrics import (
 )
 from rucket.observe.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
-from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.store.backups import creation
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
@@ -61,6 +60,7 @@ if TYPE_CHECKING:
     from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.old_state import OldStateGuard
     from rucket.store.blobs.device_blobs import DeviceBlobs
 
 _SECONDS_PER_DAY = 24 * 60 * 60
@@ -105,7 +105,6 @@ def build_lifecycle_job(settings: Settings, ports: JobPorts, streams: Sequence[S
         lambda region: streams_by_region[region].replicated,
         list(ports.resources.connect_regions().values()),
         ports.resources.create_tasks(1, is_awaited=False) if streams else None,
-        rejoin_ms=round(settings.geo.conflict_days * DAY_MS),
     )
     return lifecycle_pass.job(lifecycle_settings.interval_s)
 
@@ -189,15 +188,15 @@ def _hash_fraction(name: str) -> float:
     return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") / (1 << 32)
 
 
-def build_rotation(ports: JobPorts) -> Job | None:
+def build_rotation(ports: JobPorts, guard: OldStateGuard) -> Job | None:
     """Builds the job that rewraps data keys. Returns None if the node has no master key."""
-    return rotation_job(ports.context, RotationMetrics())
+    return rotation_job(ports.context, guard, RotationMetrics())
 
 
-def build_master_key_watch(ports: JobPorts) -> MasterKeyWatch:
+def build_master_key_watch(ports: JobPorts, guard: OldStateGuard) -> MasterKeyWatch:
     """Builds the monitor that declares this node's master keys and maintains its key registry."""
     registry = KeyRegistry(ports.resources.disk, ports.resources.directory.key_registry)
-    return MasterKeyWatch(ports.context, registry, MasterKeyMetrics())
+    return MasterKeyWatch(ports.context, guard, registry, MasterKeyMetrics())
 
 
 def build_compactions(

@@ -58,6 +58,8 @@ async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] 
         and not is_replica(metadata)
         and any(rule.required_tags for rule in destinations.values())
     )
+    if not is_replica(metadata) and await sender.held.must_defer(change):
+        sender.lanes.deferred.add(name)
     if not is_replica(metadata) and sender.lanes.defer_if_large(
         name, metadata.size_bytes if may_be_new else 0
     ):
@@ -99,6 +101,7 @@ class Batch:
     Attributes:
         notes: The progress records to commit for the changes, by record key.
         is_relevant: Whether any change matched a rule.
+        first_hlc: The timestamp of the first change, or None if the batch is empty.
     """
 
     def __init__(
@@ -112,6 +115,7 @@ class Batch:
         self._failure_counts: dict[int, int] = {}
         self.notes: dict[bytes, StreamNote] = {}
         self.is_relevant = False
+        self.first_hlc = changes[0].hlc if changes else None
 
     async def send(self) -> None:
         """Sends the remaining changes.

@@ -36,7 +36,6 @@ from rucket.service.bucket_replication.targets import (
     SourceVersion,
     TargetFailedError,
 )
-from rucket.service.geo.comparison.notes import may_be_backfilling
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import StreamNote
 from rucket.state.object_versions import name_of
@@ -53,6 +52,7 @@ if TYPE_CHECKING:
     from rucket.service.bucket_replication.rules import BucketRules
     from rucket.service.bucket_replication.targets import TargetVersion
 
+_SCAN_PART = "scan"
 _RULE_WAIT_MS = 5 * 60 * 1000
 _VERSIONS_PER_PAGE = 100
 _FAILURES_PER_PAGE = 100
@@ -82,18 +82,26 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
         ready = (
             each
             for each in comparisons
-            if not _awaits_rule(sender, snapshot, each[2])
-            and not _awaits_import(snapshot, each[2])
-            and not _awaits_backfill(sender, snapshot, each[2])
+            if not _awaits_rule(sender, snapshot, each[2]) and not _awaits_import(snapshot, each[2])
         )
         if (first := next(ready, None)) is None:
+            sender.held.report(_SCAN_PART, None)
             return []
         note_key, bucket_id, pending = first
         bucket = find_bucket(snapshot, pending.bucket)
     rules = None if bucket is None or bucket.bucket_id != bucket_id else rules_of(bucket)
     if bucket is None or rules is None:
         return [StreamNote(note_key, None)]
+    held = sender.held
+    if held.report(_SCAN_PART, held.guard.hold()):
+        return []
     keys, last = await _next_keys(sender, bucket, pending)
+    hold_on = partial(held.guard.undecided_holds(), bucket.name)
+    undecided = [key for key in keys if hold_on(key) is not None]
+    if undecided and not held.may_defer(len(sender.lanes.deferred)):
+        held.report(_SCAN_PART, hold_on(undecided[0]))
+        return []
+    sender.lanes.deferred.update((bucket_id, key) for key in undecided)
     notes: list[StreamNote] = []
 
     async def compare(key: str) -> None:
@@ -136,16 +144,6 @@ def _awaits_import(snapshot: Snapshot, pending: PendingComparison) -> bool:
     """Returns whether an import may still add older versions to the bucket, or remove versions."""
     bucket = find_bucket(snapshot, pending.bucket)
     return bucket is not None and is_importing(bucket)
-
-
-def _awaits_backfill(sender: Sender, snapshot: Snapshot, pending: PendingComparison) -> bool:
-    """Returns whether the first comparison of a stream must wait for the rest of a backfill.
-
-    A region that has lost its disks receives its own earlier versions from the other regions. Only
-    this comparison sends those versions to the target.
-    """
-    is_first = pending.since_hlc == pending.until_hlc and not pending.refreshes
-    return is_first and may_be_backfilling(snapshot, sender.context.settings.other_regions)
 
 
 async def _next_keys(

@@ -55,6 +55,7 @@ from rucket.state.rules.stream_rules import stream_notes, stream_position, strea
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from rucket.jobs.bucket_replication.held_keys import HeldKeys
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
     from rucket.model.records import BucketInfo
     from rucket.observe.replication_metrics import TargetMetrics
@@ -77,13 +78,23 @@ _POLL_INTERVAL_S: Final = 0.2
 _UNKNOWN_TARGETS_INTERVAL_S: Final = 60 * 60.0
 _RETRY_S_MIN: Final = 0.5
 _RETRY_S_MAX: Final = 10.0
+_LOG_PART: Final = "log"
 _INITIAL_POSITION: Final = StreamPosition(0, 0)
 
 _logger = logging.getLogger(__name__)
 
 
-def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: TargetMetrics) -> Job:
-    """Returns a replication job that runs `work`, either `Follower.step` or `LargeObjects.step`."""
+def replication_job(
+    part: str,
+    work: Callable[[], Awaitable[int]],
+    observer: TargetMetrics,
+    held: HeldKeys | None = None,
+) -> Job:
+    """Returns a replication job that runs `work`, either `Follower.step` or `LargeObjects.step`.
+
+    One job of each target receives `held`, and reports the holds of all jobs of that target.
+    """
+    holds = {} if held is None else held.holds
 
     async def replicate() -> int:
         try:
@@ -101,6 +112,8 @@ def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: Tar
         leader_only=True,
         retry_s=_RETRY_S_MIN,
         retry_s_max=_RETRY_S_MAX,
+        stand_by=holds.clear,
+        holds=holds.values,
     )
 
 
@@ -172,7 +185,7 @@ class Follower:
         count = 0
         if applied.sequence_number != self._processed.sequence_number:
             await self._follow(applied)
-            count += 1
+            count += _LOG_PART not in self._sender.held.holds
         elif self._has_changes and self._is_commit_due():
             await self._commit_progress(self._processed, [])
         notes = await scan_next(self._sender, self._processed.hlc)
@@ -228,12 +241,21 @@ class Follower:
                 return
             self._removed_rules.clear()
         assert self._batch is not None, "a batch has been prepared"
+        if self._sender.held.report(_LOG_PART, self._hold_on(self._batch)):
+            return
         await self._batch.send()
         end, notes = self._batch_end, list(self._batch.notes.values())
         if self._batch.is_relevant or (self._has_changes and self._is_commit_due()):
             await self._commit_progress(end, notes)
             self._has_taken_over = False
         self._processed, self._batch = end, None
+
+    def _hold_on(self, batch: Batch) -> Hold | None:
+        """Returns why a batch from before the start can be neither sent nor deferred."""
+        held, hlc = self._sender.held, batch.first_hlc
+        if hlc is None or not held.guard.predates_start(hlc):
+            return None
+        return None if held.may_defer(len(self._sender.lanes.deferred)) else held.guard.hold()
 
     def _is_commit_due(self) -> bool:
         """Returns whether the periodic commit of the position is due. That commit allows the log to
@@ -380,6 +402,7 @@ class Follower:
         committed(await self._context.commits.commit(command))
         self._committed = self._buckets_scanned_at_s = self._batch = None
         self._removed_rules.clear()
+        self._sender.held.holds.clear()
         self.report_lag(0, 0)
 
     async def _commit_progress(

@@ -1,7 +1,8 @@
 """Replicates large objects separately, so that they do not delay other objects for hours.
 
 When the log follower reaches a large object, it marks the object's key as deferred and moves on.
-This module compares each deferred key with the target and sends the missing versions.
+This module compares each deferred key with the target and sends the missing versions. It does the
+same for the keys that `rucket.jobs.bucket_replication.held_keys` has deferred, once they are free.
 """
 
 from __future__ import annotations
@@ -16,10 +17,14 @@ from rucket.state.rows import find_bucket
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
+    from rucket.model.holds import Hold
     from rucket.service.bucket_replication.notes import PendingComparison
 
 _NOTES_MAX: Final = 1000
+_DEFERRED_PART: Final = "deferred"
 
 
 class LargeObjects:
@@ -40,7 +45,11 @@ class LargeObjects:
         with sender.context.index.snapshot() as snapshot:
             notes = deferred_keys_of(snapshot, sender.name, deferred_prefix(), _NOTES_MAX)
         names = {(bucket_id, pending.after): pending for _, bucket_id, pending in notes}
+        held = self._find_holds(notes)
+        sender.held.report(_DEFERRED_PART, next(iter(held.values()), None))
         for name, pending in names.items():
+            if name in held:
+                continue
             if name not in self._in_flight and name not in sender.lanes.in_flight:
                 sender.lanes.deferred.add(name)
                 self._in_flight.add(name)
@@ -50,6 +59,20 @@ class LargeObjects:
                     self._in_flight.discard(name)
                 return 1
         return 0
+
+    def _find_holds(
+        self, notes: Sequence[tuple[bytes, int, PendingComparison]]
+    ) -> dict[KeyName, Hold]:
+        guard = self._sender.held.guard
+        old = [each for each in notes if guard.predates_start(each[2].sent_until_hlc)]
+        if not old:
+            return {}
+        region_hold, hold_on = guard.hold(), guard.undecided_holds()
+        return {
+            (bucket_id, pending.after): hold
+            for _, bucket_id, pending in old
+            if (hold := region_hold or hold_on(pending.bucket, pending.after)) is not None
+        }
 
     async def _send(self, name: KeyName, pending: PendingComparison) -> None:
         sender, (bucket_id, key) = self._sender, name
@@ -69,6 +92,8 @@ class LargeObjects:
             missing = MissingVersions(sent_until_hlc, refreshes=refreshes, changed=changed)
             comparison = Comparison(sender, bucket, key, rules, missing)
             until_hlc = max(position.hlc, *(each.until_hlc for _, _, each in requested))
+            if sender.held.guard.predates_start(sent_until_hlc):
+                until_hlc = max(until_hlc, await sender.held.newest_merged_hlc(bucket_id, key))
             notes = await comparison.run(until_hlc)
         notes += [StreamNote(note_key, None) for note_key, _, _ in requested]
         await sender.commit_progress(None, notes)

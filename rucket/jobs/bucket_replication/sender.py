@@ -34,6 +34,7 @@ from rucket.state.rules.stream_rules import stream_note
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
+    from rucket.jobs.bucket_replication.held_keys import HeldKeys
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange
     from rucket.model.records import BucketInfo, ObjectMetadata, StreamPosition
     from rucket.model.replication import DestinationBucket, ReplicationRule
@@ -86,6 +87,7 @@ class Sender:
     Attributes:
         name: The name of the target in the configuration.
         concurrency_max: Maximum number of objects that are sent concurrently.
+        held: Decides which keys must wait.
         lanes: Tracks the deferred keys.
     """
 
@@ -94,6 +96,7 @@ class Sender:
     target: ReplicaTarget
     observer: TargetMetrics
     concurrency_max: int
+    held: HeldKeys
     lanes: Lanes = field(default_factory=lambda: Lanes(math.inf))
 
     def find_source(self, snapshot: Snapshot, change: LoggedChange) -> FoundSource | None:

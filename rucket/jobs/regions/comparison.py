@@ -5,10 +5,13 @@ the peer for the peer's requests and results. A pass begins:
 
 - if there has been none, as in a new or newly upgraded region,
 - when the interval has passed, or sooner if the last pass left differences,
+- after a start, if the last pass is so old that the peer may have purged later tombstones,
 - when an operator in either region requests it,
 - when this region has received its own versions back, which a third region may lack,
 - when any region has been removed or has lost data. That region may have sent its last changes to
-  only some of its peers.
+  only some of its peers,
+- when the peer reports a pass that began before this process did. The pass may describe a state
+  that a rollback has undone.
 """
 
 from __future__ import annotations
@@ -93,6 +96,7 @@ class RegionComparison:
         self._hold: Hold | None = None
         self._blocked: tuple[bytes, float] | None = None
         self._is_requested = False
+        self._has_outdated_passes = False
 
     def job(self) -> Job:
         """Returns the comparison job."""
@@ -206,9 +210,14 @@ class RegionComparison:
             report = status.report
             is_valid = report is not None and report.receiver_incarnation == pair.incarnation
             inbound = report if is_valid else pair.inbound
-            await self._update(peer_incarnation=incarnation, inbound=inbound)
             # A disk snapshot keeps the incarnation, so an earlier pass may predate a rollback.
             is_recent = inbound is not None and inbound.receiver_hlc >= self._created_hlc
+            if is_valid and not is_recent and not self._has_outdated_passes:
+                await self._record_loss(
+                    f"this region may have lost data that region {self._name} has compared"
+                )
+                self._has_outdated_passes = True
+            await self._update(peer_incarnation=incarnation, inbound=inbound)
             if inbound is not None and inbound.is_clean and is_recent and status.horizon:
                 await notes.extend_horizon(self._context, status.horizon)
         self._peer, self._polled_at_s = status, self._clock.monotonic_s()
@@ -219,6 +228,8 @@ class RegionComparison:
         if last is None or last.trigger_ids != (local.trigger.id, peer.trigger.id):
             return True
         if self._has_returned_versions(last):
+            return True
+        if not local.pair.covers_purges(physical_ms_of(self._created_hlc), self._clock.wall_ms()):
             return True
         pause_s = self._interval_s if last.is_clean else min(self._repeat_s, self._interval_s)
         return abs(self._clock.wall_ms() - last.finished_ms) >= pause_s * _MS_PER_S

@@ -11,14 +11,17 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.region_messages import PROTOCOL_VERSION
-from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.service.geo.stream_notes import SENT_KEY, TARGETS_KEY
-from rucket.service.geo.watermarks import replicated_to_targets
+from rucket.service.geo.watermarks import (
+    has_reported_progress,
+    received_position,
+    replicated_to_targets,
+)
 from rucket.service.region_support import LACKS_IAM_KEY
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.state.commands import StreamNote
 from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
@@ -56,7 +59,7 @@ class Handshakes:
         local_name, name = self._ports.gateway.settings.region, self._ports.other.name
         # A position that arrives during the handshake could conceal that this region has lost data.
         with self._ports.gateway.index.snapshot() as snapshot:
-            received = stream_position(snapshot, RECEIVED_PREFIX + name)
+            received = received_position(snapshot, name)
         handshake = await self._ports.tasks.run_blocking(self._ports.other.handshake, local_name)
         if handshake.protocol_version != PROTOCOL_VERSION:
             raise RegionRejectedError(
@@ -82,8 +85,7 @@ class Handshakes:
         # Smaller differences are round-trip noise.
         if abs(ahead_ms - self.ahead_ms) > _CLOCK_SKEW_NOISE_MS:
             self.ahead_ms = ahead_ms
-        # The report is too optimistic until the other region notices a restore of this region.
-        if received is not None and received.hlc >= handshake.told.get(local_name, math.inf):
+        if has_reported_progress(received, handshake, local_name):
             await self._record_sent(handshake.told)
         await self._record_iam_support()
         await self._record_target_progress()

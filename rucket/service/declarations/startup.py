@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.declarations.applying import apply_declarations, catch_up, is_anything_missing
-from rucket.service.geo.incoming import RECEIVED_PREFIX
+from rucket.service.geo.watermarks import has_reported_progress, received_position
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
-from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -148,8 +147,7 @@ class _RegionProgress:
         """
         context, local_region = self._context, self._context.settings.region
         with context.index.snapshot() as snapshot:
-            # The other region's record is too optimistic if this region has lost data.
-            received = stream_position(snapshot, RECEIVED_PREFIX + self.region.name)
+            received = received_position(snapshot, self.region.name)
         try:
             handshake = await context.tasks.run_blocking(self.region.handshake, local_region)
         except OperatingError:
@@ -157,5 +155,5 @@ class _RegionProgress:
             return False
         if self._needed_hlc is None:
             self._needed_hlc = handshake.authorization_epoch
-        is_in_full_sync = local_region not in handshake.told
-        return received is not None and received.hlc >= self._needed_hlc and not is_in_full_sync
+        has_arrived = received is not None and received.hlc >= self._needed_hlc
+        return has_arrived and has_reported_progress(received, handshake, local_region)

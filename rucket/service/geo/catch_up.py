@@ -10,43 +10,39 @@ read barrier across regions:
    is too optimistic if this region has lost data.
 
 A stream may never reach the barrier, for example because this region's disks are full. Its region
-then counts as lagging, and the job must ask that region about each key before it acts
-(`rucket.service.geo.key_histories`). Earlier releases cannot respond, so the job waits for them.
+then counts as lagging, and the job relies on what that region reports about each key
+(`rucket.service.geo.old_state`). Earlier releases cannot respond, so the job waits for them.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.holds import HeldError, HoldReason
-from rucket.model.key_messages import HistoryPosition, KeyRequest, ObjectRef
+from rucket.model.holds import HoldReason
 from rucket.model.region_messages import BARRIER, Batch
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import awaited_regions
-from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
-from rucket.service.geo.incoming import RECEIVED_PREFIX
-from rucket.service.geo.key_histories import Differences
-from rucket.service.geo.restoring import is_restoring
-from rucket.service.geo.watermarks import replicated_from_region
+from rucket.service.geo.old_state import CALL_TIMEOUT_S, IncompleteStateError
+from rucket.service.geo.watermarks import (
+    has_reported_progress,
+    received_position,
+    replicated_from_region,
+)
 from rucket.state.commands import MergeAccessKey
 from rucket.state.rows import applied_position
-from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Collection, Sequence
 
     from rucket.model.records import BucketInfo
     from rucket.model.region_messages import RegionHandshake
     from rucket.ports.regions import PeerRegion
-    from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
-
-T = TypeVar("T")
+    from rucket.service.geo.key_histories import Differences
+    from rucket.service.geo.old_state import OldStateGuard
 
 TIMEOUT_S_MIN: Final = 5.0
 TIMEOUT_S_MAX: Final = 600.0
@@ -62,15 +58,10 @@ COMMIT_S_MAX: Final = 5.0
 PATIENCE_S: Final = 2.0
 """How long a barrier is awaited before its region counts as lagging."""
 
-_CALL_TIMEOUT_S: Final = 10.0
 _POLL_S_MIN: Final = 0.05
 _POLL_S_MAX: Final = 1.0
 _EXTENSIONS_MAX: Final = 3
 _MS_PER_S: Final = 1000
-
-
-class IncompleteStateError(HeldError):
-    """This node may lack changes that have been acknowledged. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,37 +72,24 @@ class Confirmation:
         hlc: Every change that has not arrived yet has a later timestamp, or is in a lagging region.
         deadline_ms: The latest log time at which a command may rely on this evidence.
         delivered: For each region, the timestamp up to which all regions have its changes.
-        lagging: The regions that must be asked about each key with `CatchUp.differences`.
-        queryable: The regions whose release can be asked, which include the lagging regions.
+        lagging: The regions whose barriers have not arrived.
+        reports: The last handshake of each region.
     """
 
     hlc: int = 0
     deadline_ms: int = 0
     delivered: dict[str, int] = field(default_factory=dict)
     lagging: tuple[str, ...] = ()
-    queryable: tuple[str, ...] = ()
+    reports: dict[str, RegionHandshake] = field(default_factory=dict)
 
 
 class CatchUp:
-    """Obtains confirmations for one job.
+    """Obtains confirmations for one job."""
 
-    Args:
-        regions: All other regions.
-        tasks: Runs the blocking calls to those regions.
-        rejoin_ms: How long a region without `[geo]` expects to resume replication.
-    """
-
-    def __init__(
-        self,
-        context: ServiceContext,
-        regions: Sequence[PeerRegion],
-        tasks: Tasks,
-        rejoin_ms: int = DEFAULT_REJOIN_MS,
-    ) -> None:
-        self._rejoin_ms = rejoin_ms
+    def __init__(self, context: ServiceContext, guard: OldStateGuard) -> None:
         self._context = context
-        self._regions = regions
-        self._tasks = tasks
+        self._guard = guard
+        self._regions = guard.regions
         self._timeout_s = TIMEOUT_S_MIN
         self._last = Confirmation()
         self._reusable_until_s = self._extensible_s = 0.0
@@ -127,7 +105,7 @@ class CatchUp:
         Raises:
             IncompleteStateError: This cannot be confirmed at the moment.
         """
-        await self._check_local_state()
+        await self._guard.require_peers()
         now_s = self._context.clock.monotonic_s()
         if self._regions and (self._last.hlc <= after_hlc or now_s >= self._reusable_until_s):
             self._last = await self._pass_barriers(after_hlc)
@@ -136,38 +114,17 @@ class CatchUp:
     async def differences(
         self, name: str, bucket: BucketInfo, keys: Sequence[str], tombstones_of: Collection[str]
     ) -> Differences:
-        """Compares a bucket's settings and some keys with a region. Call `confirm` first.
+        """Calls `OldStateGuard.differences` for a region. Call `confirm` first."""
+        clock = self._context.clock
+        started_s = clock.monotonic_s()
 
-        Args:
-            keys: At most `OBJECTS_PER_REQUEST_MAX` keys.
+        def extend(is_long: bool) -> None:  # noqa: FBT001 -- a callback
+            nonlocal started_s
+            self._extend(clock.monotonic_s() - started_s, is_long=is_long)
+            started_s = clock.monotonic_s()
 
-        Raises:
-            IncompleteStateError: The region does not respond.
-        """
-        context, found = self._context, Differences()
-        region = next(each for each in self._regions if each.name == name)
-        empty, position = Batch(context.settings.region, (), ()), HistoryPosition()
-        refs = tuple(map(ObjectRef, keys))
-        while True:
-            started_s = context.clock.monotonic_s()
-            request = KeyRequest(empty, bucket.name, refs, history_from=position)
-            reply = await _call(self._tasks, name, region.read_keys, request)
-            if (
-                reply is None
-                or reply.history_next is None
-                or reply.batch.region != name
-                or (refs and not reply.object_count and reply.history_next == position)
-            ):
-                raise IncompleteStateError(
-                    HoldReason.REGION_UNAVAILABLE,
-                    f"region {name} did not report the state of bucket {bucket.name}. Run `rucket "
-                    "geo status`",
-                )
-            await context.index.query(found.add_page, bucket, reply.batch, tombstones_of)
-            refs, position = refs[reply.object_count :], reply.history_next
-            self._extend(context.clock.monotonic_s() - started_s, is_long=bool(refs))
-            if not refs:
-                return found
+        report = self._last.reports[name]
+        return await self._guard.differences(report, bucket, keys, tombstones_of, extend)
 
     @property
     def confirmation(self) -> Confirmation:
@@ -179,46 +136,17 @@ class CatchUp:
 
         Reading a long history also extends the reuse, so that the job gets to act on the result.
         """
-        extra_s = min(2 * min(duration_s, _CALL_TIMEOUT_S), self._extensible_s)
+        extra_s = min(2 * min(duration_s, CALL_TIMEOUT_S), self._extensible_s)
         self._extensible_s -= extra_s
         self._reusable_until_s += extra_s if is_long else 0.0
         deadline_ms = self._last.deadline_ms + round(extra_s * _MS_PER_S)
         self._last = replace(self._last, deadline_ms=deadline_ms)
 
-    async def _check_local_state(self) -> None:
-        context = self._context
-        if context.cluster is not None:
-            try:
-                await context.cluster.read_barrier()
-            except OperatingError as error:
-                raise IncompleteStateError(
-                    HoldReason.NO_QUORUM,
-                    f"this node cannot confirm that its index is up to date: {error}",
-                ) from error
-        if peers := unconfigured_peers(context, self._rejoin_ms):
-            raise IncompleteStateError(
-                HoldReason.REGIONS_UNCONFIGURED,
-                f"the [geo] settings are missing, and region {peers[0]} may have changed rules or "
-                "objects. Restore the settings. To leave the other regions permanently, start once "
-                "with only this region in geo.regions",
-            )
-        with context.index.snapshot() as snapshot:
-            if is_restoring(snapshot):
-                raise IncompleteStateError(
-                    HoldReason.RESTORE_UNFINISHED,
-                    "a restore has not finished. If it was interrupted, run `rucket restore` again",
-                )
-            if self._regions and not joined_region_name(snapshot):
-                raise IncompleteStateError(
-                    HoldReason.NOT_JOINED,
-                    "this region has not joined the other regions. Run `rucket geo join`",
-                )
-
     async def _pass_barriers(self, after_hlc: int) -> Confirmation:
         clock = self._context.clock
         started_s, pause_s = clock.monotonic_s(), _POLL_S_MIN
         was_lagging = self._last.lagging
-        barriers = [_Barrier(self._context, self._tasks, each, after_hlc) for each in self._regions]
+        barriers = [_Barrier(self._context, self._guard, each, after_hlc) for each in self._regions]
         awaited = barriers
         while awaited:
             slowest = awaited[0].name
@@ -228,7 +156,7 @@ class CatchUp:
                 is_hopeless = is_overdue or barrier.is_incomplete or barrier.name in was_lagging
                 barrier.is_lagging = is_hopeless and barrier.is_queryable and barrier.is_placed
             awaited = [barrier for barrier in awaited if not barrier.is_lagging]
-            await self._check_local_state()
+            await self._guard.require_peers()
             # Success can come too late as well, because this process may have been frozen.
             if clock.monotonic_s() - started_s > self._timeout_s:
                 self._timeout_s = min(2 * self._timeout_s, TIMEOUT_S_MAX)
@@ -267,7 +195,7 @@ class CatchUp:
                 for source, progress in sent.items()
             },
             tuple(barrier.name for barrier in barriers if barrier.is_lagging),
-            tuple(barrier.name for barrier in barriers if barrier.is_queryable),
+            {barrier.name: barrier.report for barrier in barriers if barrier.report is not None},
         )
 
 
@@ -280,13 +208,14 @@ class _Barrier:
     """
 
     def __init__(
-        self, context: ServiceContext, tasks: Tasks, region: PeerRegion, after_hlc: int
+        self, context: ServiceContext, guard: OldStateGuard, region: PeerRegion, after_hlc: int
     ) -> None:
         self.name = region.name
+        self.report: RegionHandshake | None = None
         self.sent: dict[str, int] = {}
         self.is_queryable = self.is_incomplete = self.is_lagging = False
         self._context = context
-        self._tasks = tasks
+        self._guard = guard
         self._region = region
         self._target_hlc = after_hlc + 1
         self._placed_hlc: int | None = None
@@ -318,7 +247,7 @@ class _Barrier:
         # An idle log reaches the target only through another entry.
         if self._placed_hlc is None or self._placed_hlc < self._target_hlc:
             batch = Batch(local, (), (BARRIER,))
-            response = await _call(self._tasks, self.name, self._region.send_changes, batch)
+            response = await self._guard.call(self.name, self._region.send_changes, batch)
             if self._placed_hlc is None:
                 # Earlier releases commit the barrier, but do not report its timestamp.
                 estimate = max((handshake.wall_ms + 1) << LOGICAL_BITS, sent_hlc + 1)
@@ -328,21 +257,16 @@ class _Barrier:
 
     async def _handshake(self) -> RegionHandshake:
         """Returns the other region's report, after checking it against the local record."""
-        context, local = self._context, self._context.settings.region
-        handshake = await _call(self._tasks, self.name, self._region.handshake, local)
-        if handshake.region != self.name or not handshake.joined_as:
-            raise IncompleteStateError(
-                HoldReason.REGION_UNAVAILABLE,
-                f"region {self.name} has not joined the deployment. Run `rucket geo status`",
-            )
+        context = self._context
+        handshake = await self._guard.handshake(self._region)
         if context.cluster is not None:
             await context.cluster.read_barrier()
         with context.index.snapshot() as snapshot:
-            received = stream_position(snapshot, RECEIVED_PREFIX + self.name)
+            received = received_position(snapshot, self.name)
             is_uncompared = self.name in awaited_regions(snapshot, context.settings.other_regions)
-        self.sent = handshake.told
+        self.report, self.sent = handshake, handshake.told
+        is_filling = not has_reported_progress(received, handshake, context.settings.region)
         self.is_queryable = handshake.cluster_version >= HOLDS_VERSION
-        is_filling = local not in self.sent or received is None or received.hlc < self.sent[local]
         self.is_incomplete = is_uncompared or is_filling
         if is_uncompared and not self.is_queryable:
             raise IncompleteStateError(
@@ -357,14 +281,3 @@ class _Barrier:
                 "status` in that region",
             )
         return handshake
-
-
-async def _call(tasks: Tasks, region: str, method: Callable[[Any], T], argument: object) -> T:
-    try:
-        return await tasks.within(_CALL_TIMEOUT_S, tasks.run_blocking(method, argument))
-    except (OperatingError, TimeoutError) as error:
-        raise IncompleteStateError(
-            HoldReason.REGION_UNAVAILABLE,
-            f"region {region} is unavailable and may have changed rules or objects "
-            f"({str(error) or 'timed out'}). Bring the region back, or remove it from geo.regions",
-        ) from error

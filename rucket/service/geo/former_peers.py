@@ -7,31 +7,28 @@ this region's deletions to the peers.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note, pair_states
 from rucket.service.geo.grant_order import forget_removed_regions
+from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.restore_notes import may_rejoin
+from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
-DEFAULT_REJOIN_MS: Final = 30 * 24 * 60 * 60 * 1000
 
-
-def unconfigured_peers(context: ServiceContext, rejoin_ms: int) -> list[str]:
-    """Returns the regions that were peers within the last `rejoin_ms`, if `[geo]` is missing."""
+def unconfigured_peers(context: ServiceContext) -> list[str]:
+    """Returns the regions that were peers, if `[geo]` is missing."""
     if context.settings.other_regions or context.settings.region_rank is not None:
         return []
-    since_ms = context.clock.wall_ms() - rejoin_ms
-    return [
-        name
-        for name, state in context.index.read(pair_states).items()
-        if any(report.finished_ms > since_ms for report in state.reports)
-    ]
+    return [name for name, state in context.index.read(pair_states).items() if state.reports]
 
 
 async def record_removal_of_peers(context: ServiceContext) -> None:
-    """Discards the stored comparisons if `geo.regions` lists only this region.
+    """Stops expecting a rejoin if `geo.regions` lists only this region.
 
     Grants that wait for a removed region are marked as lost.
     """
@@ -41,3 +38,7 @@ async def record_removal_of_peers(context: ServiceContext) -> None:
     states = context.index.read(pair_states)
     if notes := [pair_note(name, PairState()) for name in states if states[name].reports]:
         await commit_notes(context, *notes)
+    if context.index.read(lambda snapshot: may_rejoin(snapshot, context.clock.wall_ms())):
+        note = StreamNote(REJOIN_DEADLINE, bytes(8))
+        command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, (note,))
+        committed(await context.commits.commit(command))

@@ -1,9 +1,10 @@
-"""Finds out which keys another region has changed, without waiting for the data of the changes.
+"""Finds out how some keys differ from another region, without waiting for the data of the changes.
 
-A stream can be far behind, or stalled because this region's disks are full. A job that is about to
-delete data therefore asks the other region for all rows of the affected keys, and compares them
-with the local rows. Neither region stores anything, and the cost depends only on the number of
-requested keys, however large the backlog is.
+A stream can be far behind, or stalled because this region's disks are full. It also never reports
+a deletion whose tombstone has been purged. A job that is about to delete data therefore asks the
+other region for all rows of the affected keys, and compares them with the local rows. Neither
+region stores anything, and the cost depends only on the requested keys, however large the backlog
+is.
 """
 
 from __future__ import annotations
@@ -11,6 +12,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
+from rucket.model.comparison_messages import Offer, Verdict
 from rucket.model.compatibility import COMPATIBILITY
 from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK, PLACEMENT
 from rucket.model.imports import IMPORT
@@ -19,6 +23,9 @@ from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import Batch, SentRemoval, SentVersion
 from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table, read_ahead
+from rucket.service.geo.comparison.verdicts import assess_offer
+from rucket.service.geo.rejoining import origin_of
+from rucket.state.causality import is_newer
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state
@@ -26,11 +33,12 @@ from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.tombstones import decode_history_key, history_key, is_deleted_by
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
 
     from rucket.model.key_messages import KeyRequest, ObjectRef
-    from rucket.model.records import BucketInfo, BucketState, VersionName
+    from rucket.model.records import BucketInfo, BucketState, ObjectMetadata, VersionName
     from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceSettings
 
 ROWS_PER_PAGE: Final = 1000
 
@@ -53,11 +61,11 @@ def read_histories(snapshot: Snapshot, region: str, request: KeyRequest) -> KeyR
     assert request.history_from is not None, "the request asks for histories"
     state = bucket_state(snapshot, request.bucket_name)
     bucket = None if state is None else state.bucket
-    page = _Page(snapshot, request.bucket_name, bucket)
+    page = _Page(snapshot, request.bucket_name, bucket, origin_of(snapshot, region))
     position, count = request.history_from, 0
 
     def rehearse(rows: Snapshot, ref: ObjectRef) -> None:
-        _Page(rows, request.bucket_name, bucket).add_key(ref.key, HistoryPosition())
+        _Page(rows, request.bucket_name, bucket, None).add_key(ref.key, HistoryPosition())
 
     for ref in read_ahead(snapshot, request.objects, rehearse):
         if (stopped_at := page.add_key(ref.key, position)) is not None:
@@ -70,7 +78,10 @@ def read_histories(snapshot: Snapshot, region: str, request: KeyRequest) -> KeyR
 
 
 class _Page:
-    def __init__(self, snapshot: Snapshot, name: str, bucket: BucketInfo | None) -> None:
+    def __init__(
+        self, snapshot: Snapshot, name: str, bucket: BucketInfo | None, origin: str | None
+    ) -> None:
+        self._origin = origin
         self._snapshot = snapshot
         self._name = name
         self._bucket = bucket
@@ -85,7 +96,7 @@ class _Page:
             bucket_id = self._bucket.bucket_id
             # Every page repeats the current version, which a deletion can move between the tables.
             if (current := find_object(self._snapshot, bucket_id, key)) is not None:
-                self.changes.append(SentVersion(0, key, current))
+                self._add_version(key, current)
                 self._size_bytes += len(OBJECT.encode(current))
             if not position.is_in_tombstones:
                 prefix = versions_prefix(bucket_id, key)
@@ -104,10 +115,14 @@ class _Page:
                 removal = SentRemoval(*decode_history_key(row_key), TOMBSTONE.decode(value))
                 self.changes.append(removal)
             else:
-                self.changes.append(SentVersion(0, key, OBJECT.decode(value)))
+                self._add_version(key, OBJECT.decode(value))
             if self._is_full():
                 return row_key[len(prefix) :] + b"\0"
         return b""
+
+    def _add_version(self, key: str, metadata: ObjectMetadata) -> None:
+        origin = "" if self._origin is None else self._origin or metadata.home_region
+        self.changes.append(SentVersion(0, key, metadata, origin=origin))
 
     def _is_full(self) -> bool:
         return len(self.changes) >= ROWS_PER_PAGE or self._size_bytes >= _SIZE_BYTES_MAX
@@ -122,21 +137,33 @@ class Differences:
         changed_keys: The keys with a version, attribute or deletion that has not arrived here.
         revised_keys: The changed keys in which a change affects a version that is here. The other
             changed keys only have additional versions.
+        undecided_keys: The keys with a version that one of the regions may have deleted long ago.
+        newest: The other region's newest version or delete marker of each key.
         tombstones: The other region's tombstones, for the keys whose tombstones were requested.
     """
 
     has_newer_settings: bool = False
     changed_keys: set[str] = field(default_factory=set)
     revised_keys: set[str] = field(default_factory=set)
+    undecided_keys: set[str] = field(default_factory=set)
+    newest: dict[str, ObjectMetadata] = field(default_factory=dict)
     tombstones: set[tuple[str, VersionName]] = field(default_factory=set)
+    _versions: set[tuple[str, VersionName]] = field(default_factory=set)
 
     def add_page(
-        self, snapshot: Snapshot, bucket: BucketInfo, page: Batch, tombstones_of: Collection[str]
+        self,
+        snapshot: Snapshot,
+        bucket: BucketInfo,
+        page: Batch,
+        tombstones_of: Collection[str],
+        settings: ServiceSettings,
+        now_ms: int,
     ) -> None:
-        """Compares a page from `read_histories` with the local rows."""
+        """Compares a page of the other region's `read_histories` with the local rows."""
         local = bucket_state(snapshot, bucket.name)
         self.has_newer_settings |= any(_is_newer(each, local) for each in page.buckets)
         changes = [each for each in page.changes if isinstance(each, SentVersion | SentRemoval)]
+        additions = []
 
         def rehearse(rows: Snapshot, change: SentVersion | SentRemoval) -> None:
             if _is_missing(rows, bucket, change):
@@ -145,10 +172,39 @@ class Differences:
         for change in read_ahead(snapshot, changes, rehearse):
             if _is_missing(snapshot, bucket, change):
                 self.changed_keys.add(change.key)
-                if not _is_addition(snapshot, bucket, change):
+                if _is_addition(snapshot, bucket, change):
+                    additions.append(change)
+                else:
                     self.revised_keys.add(change.key)
-            if isinstance(change, SentRemoval) and change.key in tombstones_of:
+            if isinstance(change, SentVersion):
+                self._versions.add((change.key, name_of(change.metadata)))
+                if is_newer(change.metadata, self.newest.setdefault(change.key, change.metadata)):
+                    self.newest[change.key] = change.metadata
+            elif change.key in tombstones_of:
                 self.tombstones.add((change.key, change.version))
+        if additions:
+            offer = Offer(msgspec.structs.replace(page, changes=tuple(additions)), 0)
+            verdicts = assess_offer(snapshot, offer, now_ms, settings)
+            self.undecided_keys |= undecided_keys(offer.batch, verdicts)
+
+    def absent_from_peer(self, page: Batch) -> Batch:
+        """Reduces a page of the local `read_histories` to the versions that no added page had."""
+        absent = tuple(
+            each
+            for each in page.changes
+            if isinstance(each, SentVersion)
+            and (each.key, name_of(each.metadata)) not in self._versions
+        )
+        return msgspec.structs.replace(page, changes=absent)
+
+
+def undecided_keys(offered: Batch, verdicts: Sequence[Verdict]) -> set[str]:
+    """Returns the keys of the offered versions that are undecided."""
+    return {
+        change.key
+        for change, verdict in zip(offered.changes, verdicts, strict=True)
+        if isinstance(change, SentVersion) and verdict is Verdict.UNDECIDED
+    }
 
 
 def _is_newer(remote: BucketState, local: BucketState | None) -> bool:

@@ -40,7 +40,7 @@ from rucket.service.geo.comparison.notes import purged_hlc
 from rucket.service.geo.ended_acls import ended_acls
 from rucket.service.geo.move_guard import awaited_moves
 from rucket.service.geo.pending import PendingVersion
-from rucket.service.geo.rejoining import first_peers, former_name
+from rucket.service.geo.rejoining import origin_of
 from rucket.service.identity.key_wrapping import export_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
@@ -226,8 +226,7 @@ class OutgoingChanges:
         limit_bytes = data_size_bytes_max if with_data else -1
         count = 0
         with self._lock, self._index.snapshot() as snapshot:
-            origin = former_name(snapshot, self._region)
-            origin = first_peers(snapshot) if origin is None else origin
+            origin = origin_of(snapshot, self._region)
             builder = _BatchBuilder(self._region, origin, self._sealing_key, data_size_bytes_max)
 
             def rehearse(rows: Snapshot, change: Change) -> None:

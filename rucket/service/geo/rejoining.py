@@ -6,7 +6,7 @@ cannot be merged at all is refused.
 
 ::
 
-    STREAMS   ordered("rejoin"), "deadline"     a restore found signs of replication in its backup
+    STREAMS   ordered("rejoin"), "deadline"     until when a restored region is expected to rejoin
                                  "region"       the name of the backed-up region, if it is known
                                  "standalone"   a restore found that its backup had no peers
                                  "empty"        the first peers of a region that joined without data
@@ -24,13 +24,14 @@ from rucket.model.feature_versions import ADMISSION_VERSION, EXPIRATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
+from rucket.service.geo.former_peers import unconfigured_peers
 from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteObject, NoteStream, StreamNote
 from rucket.state.restore_notes import (
     REGION_KEY,
     is_restored_region,
+    may_rejoin,
     restore_note,
 )
 from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM, next_bucket_id
@@ -49,6 +50,8 @@ _STANDALONE_KEY: Final = b"standalone"
 _REJOIN_MS: Final = 24 * 60 * 60 * 1000
 """How long a restored store is expected to rejoin, if it may never have had peers."""
 
+_NO_DEADLINE_MS: Final = 2**63
+
 
 def stored_region_name(snapshot: Snapshot) -> str:
     """Returns the name under which this store has joined other regions, or an empty string."""
@@ -61,11 +64,13 @@ def records_changes(snapshot: Snapshot) -> bool:
     return bool(stored_region_name(snapshot)) or is_restored_region(snapshot)
 
 
-def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
-    """Returns whether a region's backup was restored recently, and the region has not rejoined."""
-    deadline = restore_note(snapshot, REJOIN_DEADLINE)
-    is_recent = deadline is not None and now_ms < int.from_bytes(deadline)
-    return is_recent and not joined_region_name(snapshot)
+def origin_of(snapshot: Snapshot, region: str) -> str | None:
+    """Returns the regions from which this store's old data may come, if not only from itself.
+
+    The result is empty if each version's home region must stand in (`SentVersion.origin`).
+    """
+    origin = former_name(snapshot, region)
+    return first_peers(snapshot) if origin is None else origin
 
 
 def former_name(snapshot: Snapshot, region: str) -> str | None:
@@ -113,9 +118,8 @@ async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
     name = await context.tasks.run_blocking(backup.read, _backed_up_region)
     version, notes = context.index.read(cluster_version), []
     if name is not None and version >= EXPIRATIONS_VERSION:
-        notes.append(
-            StreamNote(REJOIN_DEADLINE, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8))
-        )
+        deadline_ms = _NO_DEADLINE_MS if name else context.clock.wall_ms() + _REJOIN_MS
+        notes.append(StreamNote(REJOIN_DEADLINE, deadline_ms.to_bytes(8)))
     if version >= ADMISSION_VERSION:
         key = _STANDALONE_KEY if name is None else REGION_KEY
         notes.append(StreamNote(key, (name or "").encode()))
@@ -128,14 +132,13 @@ def refuse_until_rejoined(context: ServiceContext, subject: str) -> None:
     """Refuses a change that cannot be merged, while this store is expected to rejoin.
 
     Raises:
-        InvalidRequest: The store runs without `[geo]`, and has had peers recently.
+        InvalidRequest: The store runs without `[geo]`, and has not left its peers.
     """
     if context.settings.other_regions or context.settings.region_rank is not None:
         return
     with context.index.snapshot() as snapshot:
-        extra_ms = DEFAULT_REJOIN_MS - _REJOIN_MS if restore_note(snapshot, REGION_KEY) else 0
-        is_restored = may_rejoin(snapshot, context.clock.wall_ms() - extra_ms)
-    if is_restored or unconfigured_peers(context, DEFAULT_REJOIN_MS):
+        is_restored = may_rejoin(snapshot, context.clock.wall_ms())
+    if is_restored or unconfigured_peers(context):
         raise InvalidRequest(
             f"{subject} is not possible now, because this server has the data of a replicated "
             "region and the other regions could not merge the change. Add the [geo] settings. If "

@@ -17,12 +17,33 @@ import msgspec
 
 from rucket.service.geo.pending import pending_versions
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, SENT_KEY, STREAM_PREFIX, TARGETS_KEY
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.records import StreamPosition
+    from rucket.model.region_messages import RegionHandshake
     from rucket.ports.index import Snapshot
+
+
+def received_position(snapshot: Snapshot, region: str) -> StreamPosition | None:
+    """Returns the position in a peer's log up to which this region has received all changes."""
+    return stream_position(snapshot, REMOTE_LOG_PREFIX + region)
+
+
+def has_reported_progress(
+    received: StreamPosition | None, handshake: RegionHandshake, local_region: str
+) -> bool:
+    """Returns whether this region has everything that a peer believes it has delivered.
+
+    The peer's report is too optimistic until the peer notices that this region has lost data. The
+    peer then starts a full sync, during which it reports no progress.
+    """
+    told_hlc = handshake.told.get(local_region)
+    if received is None or told_hlc is None:
+        return False
+    return received.hlc >= max(told_hlc, handshake.position_hlc)
 
 
 def replicated_from_region(snapshot: Snapshot, other_regions: Sequence[str]) -> dict[str, int]:

@@ -54,9 +54,10 @@ from rucket.service.geo.admission import admit_sender
 from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.grant_order import claimed_position
-from rucket.service.geo.incoming import RECEIVED_PREFIX, IncomingChanges
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.service.geo.uploads import open_upload, store_piece
-from rucket.service.geo.watermarks import replicated_from_region
+from rucket.service.geo.watermarks import received_position, replicated_from_region
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -130,7 +131,8 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
     context = request.context
     with context.index.snapshot() as snapshot:
         joined = joined_region_name(snapshot)
-        received_position = stream_position(snapshot, RECEIVED_PREFIX + request.sender)
+        received = received_position(snapshot, request.sender)
+        sent = stream_position(snapshot, STREAM_PREFIX + request.sender)
         reported = replicated_from_region(snapshot, context.settings.other_regions)
         replicated = replication_watermarks(snapshot)
         version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
@@ -140,12 +142,13 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         context.settings.region,
         joined,
         context.clock.wall_ms(),
-        received_position,
+        received,
         reported,
         replicated,
         version,
         epoch,
         claimed,
+        0 if sent is None else sent.hlc,
     )
 
 

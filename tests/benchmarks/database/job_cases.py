@@ -31,6 +31,7 @@ from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.ports.database import stored_key
 from rucket.ports.index import SMALL_TABLES, Table
 from rucket.ports.jobs import JobName
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.service.s3.multipart import create_upload
 from rucket.state.tombstones import put_tombstone
@@ -148,7 +149,7 @@ async def history(server):
     rows = index.scan(Table.TOMBSTONES, b"", None, server.count)
     server.database.data._write({stored_key(Table.TOMBSTONES, k): (v, b"") for k, v in rows})
     with server.measured():
-        assert await expire_history(server.later, 0) == server.count
+        assert await expire_history(server.later, OldStateGuard(server.later), 0) == server.count
 
 
 async def backup(server):

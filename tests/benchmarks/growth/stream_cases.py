@@ -12,6 +12,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.audit_delivery import AuditDelivery
 from rucket.jobs.bucket_replication.follower import Follower, end_unknown_streams
+from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
 from rucket.jobs.event_delivery import STREAM, EventDelivery
@@ -49,6 +50,7 @@ from rucket.model.replication import (
 from rucket.net.notifications.messages import encode_message
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.bucket_replication.configuring import put_rules
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.state.commands import Audited, CreateBucket, encode_command
@@ -166,7 +168,15 @@ async def bucket_replication(server: Server) -> None:
     """Replicates all objects to another bucket."""
     gateway = server.gateway
     await _replicate_locally(server)
-    sender = Sender(gateway, "", LocalTarget(gateway), Ignored(), 4, Lanes(math.inf))
+    sender = Sender(
+        gateway,
+        "",
+        LocalTarget(gateway),
+        Ignored(),
+        4,
+        HeldKeys(gateway, OldStateGuard(gateway)),
+        Lanes(math.inf),
+    )
     follower = Follower(sender, server.resources.open_log(), gateway.tasks)
     await follower.step()
     await server.put_objects()
@@ -234,7 +244,7 @@ async def history(server: Server) -> None:
         for number in range(server.count):
             put_tombstone(transaction, "bucket", key_of(number), NULL_VERSION, Tombstone(0, "a"))
     with server.measured():
-        assert await expire_history(server.later, 0) == server.count
+        assert await expire_history(server.later, OldStateGuard(server.later), 0) == server.count
 
 
 async def region_refetch(server: Server) -> None:

@@ -22,6 +22,7 @@ from rucket.jobs.regions import replication as region_replication
 from rucket.jobs.regions import window as region_window
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.geo import full_sync, outgoing, sending
+from rucket.service.geo.comparison import notes as comparison_notes
 from rucket.service.geo.comparison import ranges
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison
 from rucket.state.inspection import recount
@@ -145,7 +146,7 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
         (ranges, "ROWS_PER_RANGE", 12),
         (recount, "_ROWS_PER_SCAN", 2),
         (history, "_ROWS_PER_STEP", 2),
-        (history, "TOMBSTONE_MS_MIN", 2 * clocks_off_ms + 1000 * _ARRIVES_WITHIN_S),
+        (comparison_notes, "TOMBSTONE_MS_MIN", 2 * clocks_off_ms + 1000 * _ARRIVES_WITHIN_S),
         (region_handshakes, "_SENT_NOTE_INTERVAL_MS", 0),
         (region_replication, "_HANDSHAKE_INTERVAL_S", 1.0),
     )

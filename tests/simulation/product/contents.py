@@ -90,6 +90,7 @@ class Contents:
         locks: the retention and the legal hold of each version in `versions`.
         added, removed: the versions that have ever entered and left `versions`.
         inherited: the versions with which the region has returned from a snapshot or a backup.
+        missed_deletions: the versions that each peer had deleted when the region returned.
         inherited_position: the end of the log in that snapshot.
         was_verified: whether `geo verify` has reported `equal` in this region.
         is_restored: whether the region was restored from a backup.
@@ -105,6 +106,7 @@ class Contents:
         self.locks = {}
         self.added, self.removed, self.inherited = set(), set(), set()
         self.is_restored, self.expired_alone = False, set()
+        self.missed_deletions = {}
         self.past_blobs = set()
         self.removed_buckets = set()
         self.position = self.inherited_position = 0

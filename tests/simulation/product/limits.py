@@ -19,6 +19,7 @@ _LIMITS = {
     "rucket.jobs.bucket_replication.follower._POLL_INTERVAL_S": 0.5,
     "rucket.jobs.bucket_replication.follower._SAVE_INTERVAL_S": 1.0,
     "rucket.jobs.bucket_replication.follower._BUCKET_SCAN_INTERVAL_S": 2.0,
+    "rucket.jobs.bucket_replication.held_keys.PATIENCE_S": 2.0,
     "rucket.jobs.lifecycle._BLOCKED_POLL_S": 0.5,
     "rucket.store.reserve.CHECK_INTERVAL_S": 2.0,
     "rucket.store.reserve.RESERVE_BYTES_MAX": 256 * 1024,

@@ -322,7 +322,8 @@ class Model:
 
     def _is_removable_by_rule(self, region, version):
         versions = self._versions[version.path]
-        replaced_s = min((it.created_s for it in versions if it > version), default=math.inf)
+        successors = [it for it in versions if it > version and not self._is_undone(region, it)]
+        replaced_s = min((it.created_s for it in successors), default=math.inf)
         if self._is_due(version, "noncurrent_days", replaced_s):
             return True
         is_expired = self._is_due(version, "expiration_days", version.created_s)
@@ -343,6 +344,13 @@ class Model:
                     f"a rule removed {version} in {region.name}, which brings back {older}"
                 )
         return True
+
+    def _is_undone(self, region, version):
+        """Whether only the old state of a region has a version, which a peer had deleted."""
+        return not self.may_return(version) and any(
+            version in deletions and version in region.inherited and not peer.is_lost
+            for peer, deletions in region.missed_deletions.items()
+        )
 
     def _is_due(self, version, action, since_s):
         """Whether the action became due for a version before its rule was replaced."""

@@ -6,6 +6,7 @@ import copy
 from functools import partial
 
 from tests.simulation.product import faults, liveness, procedures
+from tests.simulation.product.model import Rules
 from tests.simulation.product.plan import PLAIN
 from tests.simulation.product.region import Region
 from tests.simulator.machine import SimulatedMachine
@@ -91,7 +92,9 @@ async def replace_region(deployment, region, old_state):
     """Destroys a region, and returns its replacement, which has the old state."""
     procedures.destroy(deployment, region)
     deployment.has_old_state = True
+    missed = {peer.contents: peer.contents.deletions for peer in deployment.peers_of(region)}
     returned = await old_state.restore(region)
+    returned.contents.missed_deletions = missed
     deployment.regions[region.name] = deployment.ways.regions[region.name] = returned
     deployment.log(f"{region.name} returns with {sorted(returned.contents.inherited)}")
     return returned
@@ -114,13 +117,39 @@ async def until_purged(deployment, region):
     )
 
 
+async def make_mistakes(deployment, region):
+    """Deletes one object and overwrites another, in a new bucket whose home is the region.
+
+    Returns a function with which an operator undoes both mistakes in any region. The operator then
+    lets noncurrent versions expire, which must not affect the recovered objects.
+    """
+    workload, bucket = deployment.workload, f"recovered-{region.name}"
+    await workload.create_versioned_bucket(region, bucket)
+    deleted, overwritten = f"/{bucket}/deleted", f"/{bucket}/overwritten"
+    for path in (deleted, overwritten):
+        await workload.put(region, path, 100)
+    originals = {each for each in region.contents.versions if each.bucket == bucket}
+    await workload.delete(region, deleted)
+    await workload.put(region, overwritten, 100)
+    mistakes = sorted(it for it in region.contents.versions - originals if it.bucket == bucket)
+
+    async def undo(through):
+        for version in mistakes:
+            await workload.delete(through, version.path, version.version_id)
+        await workload.set_rules(through, bucket, Rules(noncurrent_days=1))
+
+    return undo
+
+
 async def _return_with(take, deployment, region):
     workload, source = deployment.workload, deployment.random
     bucket = f"retired-{region.name}"
     await region.require("PUT", f"/{bucket}")
     await workload.put(region, f"/{bucket}/key", 100)
+    undo = await make_mistakes(deployment, region)
     old_state = await take(deployment, region)
     await deployment.sleep(source.uniform(0.5, 3.0))
+    await undo(region)
     await workload.delete(region, f"/{bucket}/key")
     await region.send("DELETE", f"/{bucket}")
     if source.random() < 0.6:

@@ -14,7 +14,7 @@ from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.region_messages import SentVersion
 from rucket.service.admin import master_keys
-from rucket.service.geo import outgoing, send_order, sending
+from rucket.service.geo import key_histories, old_state, outgoing, send_order, sending
 from rucket.service.geo.catch_up import CatchUp, Confirmation
 from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.incoming import IncomingChanges
@@ -75,7 +75,12 @@ def _assume_complete_state(patch):
         return Confirmation()
 
     patch(CatchUp, "confirm", confirm)
-    patch(lifecycle_holds, "may_lack_version", lambda *_: False)
+
+
+def _overlook_undecided_versions(patch):
+    patch(old_state, "undecided_keys", lambda *_: set())
+    patch(key_histories, "undecided_keys", lambda *_: set())
+    patch(lifecycle_holds, "name_of", lambda _: "")  # The peer's current version is ignored too.
 
 
 def _never_compare(patch):
@@ -128,6 +133,7 @@ def _never_confirm_after_an_outage(patch):
 
 
 _SKIPPED_VERSION = PlantedBug(_take_unreadable_for_deleted, FalseClaimError, "no lag")
+_EXPIRED_LIVE_VERSION = PlantedBug(_overlook_undecided_versions, VersionLostError, "recovered")
 _REMOVED_MARKER = PlantedBug(_assume_complete_state, ResurrectionError, "brings back")
 
 PLANTED_BUGS = {
@@ -149,6 +155,8 @@ PLANTED_BUGS = {
     ),
     "removed_region_is_erased": PlantedBug(_admit_every_sender, VersionLostError, "without a"),
     "old_backup_returns": PlantedBug(_ignore_the_horizon, BucketRevivedError, "has returned"),
+    "snapshot_from_before_a_recovery": _EXPIRED_LIVE_VERSION,
+    "backup_from_before_a_recovery": _EXPIRED_LIVE_VERSION,
     "other_region_is_full": PlantedBug(_never_collect_garbage, SpaceNotReturnedError, "keeps"),
     "old_snapshot_returns": PlantedBug(_keep_deleted_keys, RevocationUndoneError, "delete-key"),
     "expiration_after_a_database_restart": PlantedBug(

@@ -447,6 +447,28 @@ async def old_backup_returns(deployment, workload):
     await _return_after_the_purge(deployment, workload, old_state.take_backup)
 
 
+async def _return_after_a_recovery(deployment, take):
+    *_, healthy, home = deployment.regions.values()
+    undo = await old_state.make_mistakes(deployment, home)
+    await until_converged(deployment)
+    state = await take(deployment, home)
+    await undo(healthy)
+    await until_converged(deployment)
+    assert await old_state.until_purged(deployment, home)
+    await old_state.replace_region(deployment, home, state)
+    await deployment.sleep(10 * DAY_S)  # The operator does not verify the region at once.
+
+
+@_scenario((1, 1))
+async def snapshot_from_before_a_recovery(deployment, _workload):
+    await _return_after_a_recovery(deployment, old_state.take_snapshot)
+
+
+@_scenario((1, 1, 1))
+async def backup_from_before_a_recovery(deployment, _workload):
+    await _return_after_a_recovery(deployment, old_state.take_backup)
+
+
 @_scenario((1, 1), Feature.MOVES)
 async def move_before_a_restored_region_rejoins(deployment, workload):
     home, old = deployment.regions.values()

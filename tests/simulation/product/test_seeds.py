@@ -19,6 +19,7 @@ _QUICK_SCENARIOS = (
     "home_region_is_full",
     "comparison_after_a_device_loss",
     "old_snapshot_returns",
+    "snapshot_from_before_a_recovery",
     "move_before_a_restored_region_rejoins",
     "expiration_after_a_database_restart",
     "database_failover_during_replication",

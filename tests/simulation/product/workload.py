@@ -119,6 +119,11 @@ class Workload:
         """Makes the unversioned bucket wait for a majority of the regions."""
         await region.require("PUT", f"/_geo/buckets/{PLAIN}", '{"consistency": "Global"}')
 
+    async def create_versioned_bucket(self, region, bucket):
+        """Creates a bucket that the random clients do not use."""
+        await region.require("PUT", f"/{bucket}")
+        await region.require("PUT", f"/{bucket}?versioning=", _versioning("Enabled"))
+
     async def _create_bucket(self, region, bucket):
         has_lock = bucket in {LOCKED, IMPORTED}
         headers = {"x-amz-bucket-object-lock-enabled": "true"} if has_lock else {}

@@ -7,14 +7,15 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
+from rucket.jobs.history import expire_history
 from rucket.model.comparison_messages import PassReport
 from rucket.model.holds import Holds
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
 from rucket.ports.index import Table
-from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
+from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, PairState, commit_notes, pair_note
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
-from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.commands import JoinRegions, NoteStream, StreamNote
 from rucket.state.tombstones import find_tombstone, history_key, put_tombstone
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
 from tests.unit.state.applied_log import an_id
@@ -46,6 +47,7 @@ async def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(
     """Else that would come back, where it arrives late."""
     node = Node()
     gateway = node.with_settings(replace(SETTINGS, region="us", other_regions=("ap", "eu")))
+    await gateway.commits.commit(JoinRegions(an_id(9), "us"))
     stone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
     put_tombstone(node.index, "bucket", "key", NULL_VERSION, stone)
     for number, name in enumerate(gateway.settings.other_regions):
@@ -56,7 +58,7 @@ async def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(
         await gateway.commits.commit(
             NoteStream(an_id(number), STREAM_PREFIX + name, position, (StreamNote(SENT_KEY, note),))
         )
-    await expire_history(gateway, conflict_ms=0)
+    await expire_history(gateway, OldStateGuard(gateway), conflict_ms=0)
     node.tasks.close()
 
     assert (find_tombstone(node.index, "bucket", "key") is not None) is is_kept
@@ -67,7 +69,9 @@ async def test_a_region_without_peers_keeps_tombstones_as_long_as_conflicts(conf
     node = Node()
     tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
     put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
-    await expire_history(node.gateway, conflict_days * TOMBSTONE_MS_MIN)
+    await expire_history(
+        node.gateway, OldStateGuard(node.gateway), conflict_days * TOMBSTONE_MS_MIN
+    )
     node.tasks.close()
 
     assert (find_tombstone(node.index, "bucket", "key") is not None) is is_kept
@@ -80,6 +84,7 @@ async def test_a_region_without_peers_keeps_tombstones_as_long_as_conflicts(conf
 async def test_only_an_unrepaired_difference_holds_old_tombstones(findings, reasons):
     node, holds = Node(), Holds()
     gateway = node.with_settings(replace(SETTINGS, region="us", other_regions=("eu",)))
+    await gateway.commits.commit(JoinRegions(an_id(9), "us"))
     tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
     put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
     report = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""), **findings)
@@ -87,7 +92,7 @@ async def test_only_an_unrepaired_difference_holds_old_tombstones(findings, reas
     note = StreamNote(SENT_KEY, msgspec.msgpack.encode({"us": NOW_HLC}))
     position = StreamPosition(1, NOW_HLC)
     await gateway.commits.commit(NoteStream(an_id(1), STREAM_PREFIX + "eu", position, (note,)))
-    await expire_history(gateway, 0, holds)
+    await expire_history(gateway, OldStateGuard(gateway), 0, holds)
     node.tasks.close()
 
     assert [each.reason for each in holds] == reasons
@@ -99,7 +104,7 @@ async def test_a_damaged_row_does_not_keep_other_tombstones():
     node.index.put(Table.TOMBSTONES, history_key("bucket", "damaged"), b"\xc1")
     tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
     put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
-    assert await expire_history(node.gateway, 0, holds) == 1
+    assert await expire_history(node.gateway, OldStateGuard(node.gateway), 0, holds) == 1
     node.tasks.close()
 
     assert [each.reason for each in holds] == ["index-damaged"]

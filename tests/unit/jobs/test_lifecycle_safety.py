@@ -10,7 +10,7 @@ from rucket.jobs import lifecycle_actions
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.model import configurations as c
 from rucket.model import replication
-from rucket.model.comparison_messages import Gap, PassReport
+from rucket.model.comparison_messages import CompareReply, Gap, PassReport, Verdicts
 from rucket.model.errors import (
     CommitUnknownError,
     CorruptionError,
@@ -34,9 +34,11 @@ from rucket.ports.cluster import ClusterView
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import stream_name
 from rucket.service.geo import catch_up, key_histories
-from rucket.service.geo.catch_up import IncompleteStateError
 from rucket.service.geo.comparison.notes import PairState, commit_notes, loss_note, pair_note
+from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.old_state import IncompleteStateError
+from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.state import commands
 from rucket.state.delivery.events import event_of
 from rucket.state.rows import applied_position, find_bucket, find_object
@@ -96,6 +98,12 @@ class Link:
         request = decode_message(encode_message(request), KeyRequest)
         reply = key_histories.read_histories(self.other.index, self.name, request)
         return decode_message(encode_message(reply), KeyReply)
+
+    async def compare(self, request):
+        gateway = self.other.gateway
+        now_ms = gateway.clock.wall_ms()
+        verdicts = assess_offer(self.other.index, request.query, now_ms, gateway.settings)
+        return CompareReply(self.name, b"", Verdicts(verdicts))
 
     async def send_changes(self, batch):
         response = await IncomingChanges(self.other.gateway).apply(batch)
@@ -402,15 +410,26 @@ async def test_a_version_does_not_expire_until_its_new_tag_is_replicated(sites, 
     assert await run(now_hlc, now_hlc) == 1
 
 
-async def test_a_restored_region_adds_no_marker_while_it_may_still_rejoin(sites):
-    home, _, _ = await two_regions(sites, "Enabled", **EXPIRE)
+async def restart_alone(bucket, region_rank):
+    context = bucket.site.gateway
+    settings = replace(context.settings, other_regions=(), region_rank=region_rank)
+    restarted = LifecyclePass(replace(context, settings=settings), Observer(), 1)
+    await restarted.job(1.0).prepare()
+    return restarted
+
+
+@pytest.mark.parametrize("versioning", VERSIONING)
+async def test_a_restored_region_expires_nothing_until_it_leaves_its_peers(sites, versioning):
+    home, _, _ = await two_regions(sites, versioning, **EXPIRE)
     await home.put()
     restored = SiteBucket(await sites.add())
     await restored.site.restore(home.site)
-    assert await lifecycle(restored).run() == 0
+    sites.clock.now_ms += 1000 * DAY_MS
+    with pytest.raises(IncompleteStateError, match="restored from the backup of a region"):
+        await (await restart_alone(restored, None)).run()
 
-    sites.clock.now_ms += 24 * 60 * 60 * 1000
-    assert await lifecycle(restored).run() == 1
+    await restart_alone(restored, 0)
+    assert await (await restart_alone(restored, None)).run() == 1
 
 
 async def test_a_restored_server_that_had_no_other_regions_adds_markers_at_once(sites):
@@ -421,28 +440,16 @@ async def test_a_restored_server_that_had_no_other_regions_adds_markers_at_once(
     assert await lifecycle(restored).run() == 1
 
 
-@pytest.mark.parametrize("end", ["removal", "timeout"])
-async def test_a_region_without_geo_settings_waits_for_its_former_peers(sites, end):
+async def test_a_region_without_geo_settings_waits_until_it_leaves_its_peers(sites):
     home, _, _ = await two_regions(sites, "", **EXPIRE)
     await home.put()
     await set_comparison(home, report(finished_ms=sites.clock.now_ms))
-
-    async def restart_alone(region_rank):
-        context = home.site.gateway
-        settings = replace(context.settings, other_regions=(), region_rank=region_rank)
-        restarted = LifecyclePass(replace(context, settings=settings), Observer(), 1)
-        if prepare := restarted.job(1.0).prepare:
-            await prepare()
-        return restarted
-
+    sites.clock.now_ms += 1000 * DAY_MS
     with pytest.raises(IncompleteStateError, match="region other"):
-        await (await restart_alone(None)).run()
+        await (await restart_alone(home, None)).run()
 
-    if end == "removal":
-        await restart_alone(0)
-    else:
-        sites.clock.now_ms += 31 * 24 * 60 * 60 * 1000
-    assert await (await restart_alone(None)).run() == 1
+    await restart_alone(home, 0)
+    assert await (await restart_alone(home, None)).run() == 1
 
 
 async def put_keys(bucket, *keys, name="bucket"):

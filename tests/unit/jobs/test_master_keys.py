@@ -11,6 +11,7 @@ import pytest
 
 from rucket.jobs import key_rotation
 from rucket.jobs.master_key_watch import MasterKeyWatch
+from rucket.model.comparison_messages import PassReport
 from rucket.model.encryption import decode_encryption_record
 from rucket.model.errors import CommitUnknownError, CorruptionError, ServiceUnavailable
 from rucket.model.records import NULL_VERSION, Content, MultipartUpload, NodeState, ObjectMetadata
@@ -20,13 +21,21 @@ from rucket.ports.index import Table
 from rucket.service.active_key import with_active_key
 from rucket.service.admin.master_keys import is_key_unused, list_master_keys
 from rucket.service.encryption.object_encryption import ObjectEncryption
+from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.health_checks import HealthChecks
 from rucket.state import commands as c
 from rucket.state.master_key_usage import KeyUsage, key_usage, put_key_usage
 from rucket.state.master_keys import KeyState, key_state, master_keys
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
-from rucket.state.rows import CONFLICT, OBJECT, TRANSFERS_ID, UPLOAD, object_row_key
+from rucket.state.rows import (
+    CONFLICT,
+    OBJECT,
+    TRANSFERS_ID,
+    UPLOAD,
+    object_row_key,
+)
 from rucket.state.rules.encryption_rules import INACTIVE_KEY
 from tests.unit.service.actions import find, put, read
 from tests.unit.service.encryption.keys import data_key, ring
@@ -67,8 +76,12 @@ class Server(World):
         self.gateway = with_active_key(context, initial)
         if encryption.key_ids[0] not in self.registry:
             self.registry.append(encryption.key_ids[0])
-        self.watch = MasterKeyWatch(self.gateway, self.registry, MasterKeyMetrics())
-        self.job = key_rotation.rotation_job(self.gateway, RotationMetrics())
+        self.watch = MasterKeyWatch(
+            self.gateway, OldStateGuard(self.gateway), self.registry, MasterKeyMetrics()
+        )
+        self.job = key_rotation.rotation_job(
+            self.gateway, OldStateGuard(self.gateway), RotationMetrics()
+        )
 
     def step(self):
         self.run(self.watch.check())
@@ -352,3 +365,21 @@ def test_a_key_is_not_unused_while_a_node_would_refuse_to_start_without_it():
     for required, expected in (((OLD, NEW), "retiring"), ((NEW,), "unused")):
         server.apply(c.DeclareMasterKeys, "two", (NEW, OLD), required=required)
         assert server.state(OLD) == expected
+
+
+def test_a_key_is_not_retired_while_the_region_may_have_old_state():
+    server = Server()
+    server.finish()
+    server.write("object", "key", 1)
+    old_id, compared = ring(1).active.key_id, PairState(inbound=PassReport(1, 1, b"", (b"", b"")))
+    server.run(commit_notes(server.gateway, pair_note("former-peer", compared)))
+    server.restart(2, 1)
+
+    server.finish()
+    server.step()
+    assert server.state(old_id) is KeyState.RETIRING
+    assert [each.reason for each in server.job.holds()] == ["regions-unconfigured"]
+
+    server.run(commit_notes(server.gateway, pair_note("former-peer", PairState())))
+    server.step()
+    assert (server.state(old_id), server.job.holds()) == (KeyState.UNUSED, [])

@@ -419,7 +419,7 @@ def test_a_node_that_loses_the_leadership_drops_its_holds(world):
 def test_a_new_leader_lists_the_lost_grants_within_seconds(world):
     lost = Hold(HoldReason.CHANGES_LOST, "lost")
     job = replace(
-        history_job(None, 0), initial_delay_s=0, step=world.step(3600), holds=lambda: [lost]
+        history_job(None, None, 0), initial_delay_s=0, step=world.step(3600), holds=lambda: [lost]
     )
 
     async def scenario():

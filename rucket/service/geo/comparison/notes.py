@@ -3,7 +3,7 @@
 ::
 
     STREAMS   ordered("comparison"), "trigger"       Trigger
-                                     "loss"          when a region was last removed or emptied
+                                     "loss"          when a region was last removed or lost data
                                      "baseline"      the horizon that earlier releases left
                                      "purged"        the newest tombstone purged since then
                                      "members"       the regions to which "purged" applies
@@ -22,12 +22,11 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.comparison_messages import Horizon, PassReport, Trigger
 from rucket.model.feature_versions import ADMISSION_VERSION, RECORDED_PURGES_VERSION
-from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.records import Hlc, Record
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.entities import supports_entities
 from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import Codec, next_bucket_id
 from rucket.state.rules.stream_rules import stream_note, stream_notes
@@ -40,6 +39,13 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext, ServiceSettings
 
 STREAM: Final = "comparison"
+
+TOMBSTONE_MS_MIN: Final = 24 * 60 * 60 * 1000
+"""Minimum time for which a tombstone is kept.
+
+Older changes may still be in transit when the last region learns of a deletion. This time allows
+those changes to arrive.
+"""
 
 _TRIGGER_KEY: Final = b"trigger"
 _LOSS_KEY: Final = b"loss"
@@ -94,6 +100,21 @@ class PairState(Record, frozen=True):
             return 0
         return min(self.outbound.sender_hlc, self.inbound.receiver_hlc)
 
+    def covers_purges(self, started_ms: int, peer_ms: int) -> bool:
+        """Returns whether the last outbound pass has found every version that the peer has purged.
+
+        That holds for a pass of the running process. It also holds for a recent pass, because the
+        peer still has the tombstones of all its later deletions.
+
+        Args:
+            started_ms: When the calling process started.
+            peer_ms: The peer's present time.
+        """
+        return (last := self.outbound) is not None and (
+            last.finished_ms >= started_ms
+            or physical_ms_of(last.receiver_hlc) > peer_ms - TOMBSTONE_MS_MIN
+        )
+
     @property
     def reports(self) -> list[PassReport]:
         """The passes that have finished."""
@@ -147,7 +168,7 @@ def loss_note(hlc: int) -> StreamNote:
 def is_outdated(
     snapshot: Snapshot, state: PairState, began_hlc: int, other_regions: Sequence[str]
 ) -> bool:
-    """Returns whether a region has been removed or emptied since a local timestamp."""
+    """Returns whether a region has been removed or has lost data since a local timestamp."""
     is_removal_new = not set(state.regions) <= set(other_regions)
     return is_removal_new or began_hlc < (_timestamp(snapshot, _LOSS_KEY) or 0)
 
@@ -164,33 +185,6 @@ def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[st
         if state.peer_incarnation and is_outdated(snapshot, state, began_hlc, other_regions):
             awaited.append(name)
     return awaited
-
-
-def may_be_backfilling(snapshot: Snapshot, other_regions: Sequence[str]) -> bool:
-    """Returns whether a peer has yet to finish a pass, which it starts only after its full sync.
-
-    A peer with an older release is omitted, because it never starts a pass.
-    """
-    return any(
-        state.inbound is None and (state.obstacle is None or not state.obstacle.is_unsupported)
-        for name in other_regions
-        for state in [pair_state(snapshot, name)]
-    )
-
-
-def may_lack_version(
-    snapshot: Snapshot, other_regions: Sequence[str], bucket_name: str, key: str
-) -> bool:
-    """Returns whether a peer may have a version of a key that no stream will deliver here."""
-    if supports_entities(snapshot) and may_be_backfilling(snapshot, other_regions):
-        return True
-    return any(
-        report.unrepaired_count
-        or report.undecided_count > len(report.gaps)
-        or any((gap.bucket, gap.key) == (bucket_name, key) for gap in report.gaps)
-        for name in other_regions
-        if (report := pair_state(snapshot, name).inbound) is not None
-    )
 
 
 def awaits_comparison(snapshot: Snapshot, other_regions: Sequence[str], version_hlc: int) -> bool:

@@ -7,6 +7,7 @@ import math
 from typing import TYPE_CHECKING
 
 from rucket.jobs.bucket_replication.follower import Follower
+from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender, key_versions
@@ -26,6 +27,7 @@ from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.service.bucket_replication.status import replication_status
 from rucket.service.bucket_replication.targets import ReplicaRefusedError, TargetUnavailableError
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.state.commands import encode_command
 from rucket.state.rows import find_bucket, find_object
@@ -99,7 +101,15 @@ class ReplicatedWorld(World):
     def follower_and_aside(self, large_size_bytes_min: float) -> tuple[Follower, LargeObjects]:
         """The same, with what sends large objects."""
         target, lanes = UnreliableTarget(self), Lanes(large_size_bytes_min)
-        sender = Sender(self.gateway, "", target, self, 4, lanes)
+        sender = Sender(
+            self.gateway,
+            "",
+            target,
+            self,
+            4,
+            HeldKeys(self.gateway, OldStateGuard(self.gateway)),
+            lanes,
+        )
         return Follower(sender, self, self.tasks), LargeObjects(sender)
 
     async def catch_up(self, follower: Follower) -> None:

@@ -20,6 +20,7 @@ from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.objects import Deletion, delete_object
+from rucket.state.commands import JoinRegions
 from rucket.state.object_versions import name_of
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
 from tests.unit.service.actions import put
@@ -143,6 +144,7 @@ def test_a_rule_waits_for_what_another_region_replicates():
         elsewhere = dataclasses.replace(settings, region="zz")
         here = dataclasses.replace(settings, other_regions=("zz",))
         world.gateway = dataclasses.replace(world.gateway, settings=elsewhere)
+        await world.gateway.commits.commit(JoinRegions(bytes(16), "zz"))
         await _rule(world, **_RULES["noncurrent versions expire"])
         await world.replicate(HERE, DestinationBucket("", THERE))
         world.bucket, follower = world.named(HERE), world.follower()

@@ -7,18 +7,20 @@ import random
 
 import pytest
 
-from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
+from rucket.jobs.history import expire_history
 from rucket.model.comparison_messages import KeyRange, Section
 from rucket.model.errors import InvalidRequest
 from rucket.model.records import AccessKey, Content, Extent, User
 from rucket.ports.index import Table
 from rucket.service.geo.comparison import notes, ranges
+from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN
 from rucket.service.geo.comparison.reports import (
     ResolveRequest,
     request_comparison,
     request_resolution,
     view_comparison,
 )
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.iam.user_facts import DISABLED
@@ -240,17 +242,17 @@ async def test_a_tombstone_outlives_the_next_clean_comparison_and_does_not_retur
         await eu.delete("key")
         await us.put("unreadable", Content(extents=(Extent(bytes(16), 1),)))
         deployment.clock.now_ms += 3 * TOMBSTONE_MS_MIN
-        assert await expire_history(eu.context, 0) == 0
+        assert await expire_history(eu.context, OldStateGuard(eu.context), 0) == 0
 
         view = await eu.verify()
         assert view.result == "different"
         assert "'unreadable' in bucket bucket" in view.regions[0].reason
-        assert await expire_history(eu.context, 0) == 0
+        assert await expire_history(eu.context, OldStateGuard(eu.context), 0) == 0
 
         us.context.blobs.blobs[bytes(16)] = b"x"
         await deployment.run(30)
         assert eu.newest("unreadable")
-        assert await expire_history(eu.context, 0) == 1
+        assert await expire_history(eu.context, OldStateGuard(eu.context), 0) == 1
         assert (await eu.verify()).result == "equal"
         assert find_tombstone(us.index, "bucket", "key")
         assert not find_tombstone(eu.index, "bucket", "key")
@@ -264,7 +266,9 @@ async def test_a_version_from_an_old_backup_does_not_undo_a_purged_deletion():
         await eu.verify()
         deployment.clock.now_ms += 3 * TOMBSTONE_MS_MIN
         await deployment.run()
-        assert [await expire_history(each.context, 0) for each in (eu, us)] == [1, 1]
+        assert [
+            await expire_history(each.context, OldStateGuard(each.context), 0) for each in (eu, us)
+        ] == [1, 1]
         us.index.put_all(Table.OBJECTS, backup)
         assert (await eu.verify()).result == "undecided"
         assert not eu.newest("key")

@@ -14,13 +14,13 @@ def _receive(pair, hlc):
     pair.apply(NoteStream, RECEIVED_PREFIX + "eu", StreamPosition(1, hlc))
 
 
-def _report(pair, sent_hlc, during_handshake=lambda: None):
+def _report(pair, sent_hlc, during_handshake=lambda: None, position_hlc=0):
     """Makes the peer report its progress, and restarts the stream."""
     handshake = pair.peer.handshake
 
     def reporting(name):
         during_handshake()
-        return replace(handshake(name), told={name: sent_hlc})
+        return replace(handshake(name), told={name: sent_hlc}, position_hlc=position_hlc)
 
     pair.peer.handshake = reporting
     pair.restart()
@@ -56,5 +56,17 @@ async def test_a_position_that_overtakes_the_report_does_not_conceal_the_restore
         _report(pair, sent_hlc, lambda: _receive(pair, sent_hlc + 1))
 
         await pair.run(step_count=1)
+
+        assert replicated_by_all(pair.index, ["eu"]) == 0
+
+
+async def test_a_pending_version_does_not_conceal_the_restore():
+    """The report ends before the pending version, and the restored position is beyond it."""
+    async with synced_pair() as pair:
+        _, sent_hlc = pair.put("key")
+        _receive(pair, sent_hlc + 1)
+        _report(pair, sent_hlc, position_hlc=sent_hlc + 2)
+
+        await pair.run()
 
         assert replicated_by_all(pair.index, ["eu"]) == 0

@@ -5,20 +5,21 @@ import copy
 import msgspec
 import pytest
 
-from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
+from rucket.jobs.history import expire_history
 from rucket.model.comparison_messages import Horizon
 from rucket.model.configurations import POLICY
 from rucket.model.imported_ids import IMPORTED, imported_id
 from rucket.model.records import AccessKey, User, VersionHistory
 from rucket.model.region_messages import Batch, Result, SentVersion
 from rucket.ports.index import Table
-from rucket.service.geo.comparison.notes import extend_horizon
+from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, extend_horizon
 from rucket.service.geo.comparison.reports import (
     ResolveRequest,
     request_resolution,
     view_comparison,
 )
 from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
@@ -57,7 +58,7 @@ async def purge(deployment):
     deployment.clock.now_ms += 3 * TOMBSTONE_MS_MIN
     await deployment.run()
     for region in deployment.regions.values():
-        assert await expire_history(region.context, 0)
+        assert await expire_history(region.context, OldStateGuard(region.context), 0)
 
 
 async def delete_long_ago(deployment, versioning="", *, with_bucket=False):
@@ -214,7 +215,7 @@ async def test_a_long_partition_delivers_everything():
         us.is_down = True
         deployment.clock.now_ms += 100 * TOMBSTONE_MS_MIN
         await deployment.run()
-        await expire_history(eu.context, 0)
+        await expire_history(eu.context, OldStateGuard(eu.context), 0)
         await full_sync(us, eu)
 
         assert eu.newest("written")

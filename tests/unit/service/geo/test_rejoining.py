@@ -11,7 +11,7 @@ from rucket.model.imports import RemoveVersion
 from rucket.model.records import AccessKey, Content, User
 from rucket.ports.index import Table
 from rucket.service.admin.bucket_administration import transfer_bucket
-from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS
+from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.joining import join_if_new
 from rucket.service.geo.rejoining import DetachedCommits, records_changes
 from rucket.service.identity.sealed_secrets import sealer_of
@@ -149,11 +149,12 @@ async def test_a_server_without_peers_keeps_no_tombstones_after_repeated_restore
 async def test_a_change_of_owner_is_refused_while_a_rejoin_is_expected():
     sites, eu, _us = await regions()
     site = await restore(sites, eu)
-    sites.clock.now_ms += DEFAULT_REJOIN_MS // 2
+    sites.clock.now_ms += 1000 * 24 * 60 * 60 * 1000
     with pytest.raises(InvalidRequest, match="could not merge"):
         await transfer_bucket(site.gateway, "bucket", "kept")
 
-    sites.clock.now_ms += DEFAULT_REJOIN_MS
+    alone = replace(site.gateway.settings, region_rank=0)
+    await record_removal_of_peers(replace(site.gateway, settings=alone))
     await set_policy(site, None)
     await transfer_bucket(site.gateway, "bucket", "kept")
 

@@ -7,10 +7,12 @@ from types import SimpleNamespace
 from rucket.config.declarations import read_declarations
 from rucket.config.settings import Settings
 from rucket.jobs.access_logs import AccessLogDelivery
+from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Sender, key_versions
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.declarations.applying import apply_declarations
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.state.rows import find_bucket
 from tests.unit.service.sessions.store import policy
 
@@ -90,7 +92,14 @@ def replicate(store, name, key, changed=()):
     versions = store.runner.run(key_versions(gateway, bucket.bucket_id, key))
     if (rules := rules_of(bucket)) is None or not versions:
         return []
-    sender = Sender(gateway, "", LocalTarget(gateway), _NoMetrics(), 1)
+    sender = Sender(
+        gateway,
+        "",
+        LocalTarget(gateway),
+        _NoMetrics(),
+        1,
+        HeldKeys(gateway, OldStateGuard(gateway)),
+    )
     arguments = bucket, key, versions[0], rules.for_version(key, versions[0])
     return store.runner.run(
         sender.refresh(*arguments, changed) if changed else sender.send(*arguments)

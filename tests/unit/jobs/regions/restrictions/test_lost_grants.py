@@ -20,6 +20,7 @@ from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
 from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.grant_order import forget_removed_regions
+from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.s3 import buckets
 from rucket.service.sessions.delegations import delegated_access
 from rucket.state.changes import BucketChange
@@ -65,7 +66,10 @@ async def remove(region, name):
 
 
 def holds(region):
-    return [(each.reason, each.scope) for each in history_job(region.site.gateway, 0).holds()]
+    return [
+        (each.reason, each.scope)
+        for each in history_job(region.site.gateway, OldStateGuard(region.site.gateway), 0).holds()
+    ]
 
 
 @pytest.mark.parametrize("write_count", [0, 30])

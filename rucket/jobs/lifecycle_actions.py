@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.jobs.lifecycle_holds import BucketHolds, Effect
+from rucket.jobs.lifecycle_holds import BucketHolds, PlannedAction
 from rucket.model.compatibility import compatibility_of
 from rucket.model.errors import OperatingError, S3Error, StorageFullError
 from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
@@ -148,15 +148,15 @@ class BucketActions:
             _logger.warning("%s", detail)
         self.hold(HoldReason.FAILING, detail, key)
 
-    def _effect(self, due: DueAction) -> Effect:
+    def _effect(self, due: DueAction) -> PlannedAction:
         if isinstance(due, DueAbort):
-            return Effect(deletes_data=True)
+            return PlannedAction(deletes_data=True)
         is_newest = due.examined.newer is None
         noncurrent = None if is_newest else due.examined.name
         if isinstance(due, DueTransition):
-            return Effect(due.key, noncurrent=noncurrent)
+            return PlannedAction(due.key, noncurrent=noncurrent)
         is_marker = due.metadata.is_delete_marker
-        return Effect(
+        return PlannedAction(
             due.key,
             deletes_data=True,
             hlc=due.examined.name.hlc,

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.key_histories import Differences
 
 
-class Effect(NamedTuple):
+class PlannedAction(NamedTuple):
     """What a lifecycle action would do.
 
     Attributes:
@@ -60,7 +60,9 @@ class BucketHolds:
         self._asked: tuple[Confirmation, set[str], set[str]] | None = None
         self._responses: dict[str, Differences] = {}
 
-    async def find(self, effects: Sequence[Effect]) -> tuple[Confirmation, list[Hold | None]]:
+    async def find(
+        self, effects: Sequence[PlannedAction]
+    ) -> tuple[Confirmation, list[Hold | None]]:
         """Returns the evidence on which the actions may rely, and the hold on each action.
 
         Raises:
@@ -118,7 +120,7 @@ class BucketHolds:
         self._asked = self._catch_up.confirmation, keys, emptied
 
     def _region_hold(
-        self, effect: Effect, undelivered: Sequence[VersionName], confirmation: Confirmation
+        self, effect: PlannedAction, undelivered: Sequence[VersionName], confirmation: Confirmation
     ) -> Hold | None:
         bucket, key = self._bucket.name, effect.key
         for region, found in self._responses.items():
@@ -139,7 +141,9 @@ class BucketHolds:
         return None
 
 
-def _difference(effect: Effect, undelivered: Sequence[VersionName], found: Differences) -> str:
+def _difference(
+    effect: PlannedAction, undelivered: Sequence[VersionName], found: Differences
+) -> str:
     """Returns the template of the reason why another region's state forbids an action, if any."""
     key, newest = effect.key, found.newest.get(effect.key)
     if key in (found.changed_keys if effect.noncurrent is None else found.revised_keys):

@@ -21,13 +21,13 @@ import logging
 import math
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.jobs.regions.changes import ChangedRows, read_changes
+from rucket.jobs.regions.connection import Connection, StoredProgress
 from rucket.jobs.regions.deletions import DeletionsAhead
-from rucket.jobs.regions.filling import Filling
 from rucket.jobs.regions.handshakes import Handshakes
 from rucket.jobs.regions.link import Link
 from rucket.jobs.regions.ports import StreamPorts
@@ -67,10 +67,8 @@ from rucket.state.rules.stream_rules import stream_note, stream_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.regions.queue import ChangeQueue
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
-    from rucket.service.geo.stream_notes import StreamState
     from rucket.state.changes import Change
 
 __all__ = ["RegionStream", "StreamPorts"]
@@ -123,19 +121,12 @@ class RegionStream:
         )
         self.lag_reported_at_s = -math.inf
         self._created_hlc = self._now_hlc()
-        self._position: StreamPosition | None = None
-        self._heard: StreamPosition | None = None  # The other region has stored this position.
-        self._filling: Filling | None = None
-        self._full_sync: FullSync | None = None  # The progress of `_filling` at the last step.
         self._link = Link(ports, self._handshakes, self._status)
         self._retries = Retries(self._link, partial(self._prepare, is_scan=True))
-        self._queue: ChangeQueue[StreamPosition] = self._retries.new_queue(is_scan=False)
+        self._connection = self._new_connection()
         self._attempted_number = 0  # An earlier attempt may have sent the records up to here.
         self._failed_number = 0  # The stream had read up to here at its last failure.
         self._local_failure_count = 0
-        self._committed: tuple[StreamPosition, StreamState, FullSync | None] | None = None
-        self._committed_at_s = 0.0
-        self._has_moved = False
         self._delay_s = _RETRY_DELAY_S_MIN
 
     @property
@@ -145,10 +136,17 @@ class RegionStream:
 
     def progress(self) -> DeliveryProgress | None:
         """Returns what has been delivered by bucket, or None if the stored position must do."""
-        if self._position is None or self._filling is not None or self._retries.has_unrecorded:
+        connection = self._connection
+        if (
+            connection.position is None
+            or connection.full_sync is not None
+            or self._retries.has_unrecorded
+        ):
             return None
-        marks = self._queue.bucket_marks()
-        return DeliveryProgress(self._position.hlc, {name: marks[name].hlc + 1 for name in marks})
+        marks = connection.queue.bucket_marks()
+        return DeliveryProgress(
+            connection.position.hlc, {name: marks[name].hlc + 1 for name in marks}
+        )
 
     def job(self) -> Job:
         """Returns the replication job.
@@ -193,12 +191,12 @@ class RegionStream:
         """
         self._link.begin_step()
         try:
-            if self._position is None:
+            if self._connection.position is None:
                 await self._begin()
             elif self._handshakes.age_s > _HANDSHAKE_INTERVAL_S:
                 await self._refresh_handshake()
-            if self._filling is None:
-                self._fill(await self._withholding.start_due_sync(self._now_hlc()))
+            if self._connection.full_sync is None:
+                self._connection.fill(await self._withholding.start_due_sync(self._now_hlc()))
             self._link.check()
             pause_s = await self._send_next()
         except RegionUnreachableError as error:
@@ -226,24 +224,17 @@ class RegionStream:
 
     def reset(self) -> None:
         """Discards in-memory progress, because another node may advance the committed position."""
-        if self._position is not None:
-            self._failed_number = max(self._failed_number, self._position.sequence_number)
-        self._queue.abandon()
-        self._queue = self._retries.new_queue(is_scan=False)
-        self._fill(None)
+        if self._connection.position is not None:
+            self._failed_number = max(
+                self._failed_number, self._connection.position.sequence_number
+            )
+        self._connection.close()
+        self._connection = self._new_connection()
         self._retries.reset()
         self._link.reset()
-        self._position = self._committed = None
 
-    def _fill(self, full_sync: FullSync | None) -> None:
-        """Starts a full sync, and discards the progress of an unfinished one."""
-        if self._filling is not None:
-            self._filling.queue.abandon()
-        self._filling, self._full_sync = None, full_sync
-        if full_sync is not None:
-            prepare = partial(self._prepare, is_scan=True)
-            queue: ChangeQueue[FullSync | None] = self._retries.new_queue(is_scan=True)
-            self._filling = Filling(self._ports, queue, full_sync, prepare)
+    def _new_connection(self) -> Connection:
+        return Connection(self._ports, self._retries, partial(self._prepare, is_scan=True))
 
     async def _handle_failure(self, phase: Phase, reason: str) -> float:
         """Reverts to the committed position and returns an exponential backoff delay."""
@@ -262,7 +253,7 @@ class RegionStream:
         This detects data loss even if the connection was never interrupted. Returns whether the
         stream was restarted.
         """
-        heard, known = (await self._handshakes.perform()).heard, self._heard
+        heard, known = (await self._handshakes.perform()).heard, self._connection.heard
         if known is None or (heard is not None and heard.sequence_number >= known.sequence_number):
             return False
         self.reset()
@@ -270,6 +261,7 @@ class RegionStream:
         return True
 
     async def _begin(self) -> None:
+        connection = self._connection
         handshake = await self._handshakes.perform()
         position, full_sync = await self._tasks.run_blocking(self._load)
         heard, new_sync = handshake.heard, None
@@ -278,12 +270,12 @@ class RegionStream:
         elif heard.sequence_number < position.sequence_number:
             # The region was restored from a backup. Its own later writes are not in the local log.
             new_sync, position = self._new_full_sync(position, heard.hlc), heard
-        self._fill(new_sync or full_sync)
+        connection.fill(new_sync or full_sync)
         self._update_state()
         if new_sync is not None:
             # Once the region has received a position, its handshake no longer reveals the loss.
             await self._status.commit(position, StreamNote(FULL_SYNC_KEY, new_sync.encode()))
-        self._position, self._heard = position, None if heard is None else position
+        connection.position, connection.heard = position, None if heard is None else position
 
     def _load(self) -> tuple[StreamPosition, FullSync | None]:
         with self._ports.index.snapshot() as snapshot:
@@ -314,15 +306,16 @@ class RegionStream:
 
     async def _start_full_sync(self, reason: str) -> None:
         """Starts a full sync and skips to the current end of the log."""
-        assert self._position is not None, "the replication stream has started"
+        connection = self._connection
+        assert connection.position is not None, "the replication stream has started"
         _logger.warning(
             "starting a full sync with region %s, because %s", self._ports.other.name, reason
         )
-        since_hlc = self._position.hlc
-        if self._full_sync is not None:
-            since_hlc = min(since_hlc, self._full_sync.since_hlc or since_hlc)
-        self._position = await self._tasks.run_blocking(self._applied)
-        self._fill(self._new_full_sync(self._position, since_hlc))
+        since_hlc = connection.position.hlc
+        if connection.full_sync is not None:
+            since_hlc = min(since_hlc, connection.full_sync.since_hlc or since_hlc)
+        connection.position = await self._tasks.run_blocking(self._applied)
+        connection.fill(self._new_full_sync(connection.position, since_hlc))
         self._update_state()
 
     def _applied(self) -> StreamPosition:
@@ -336,42 +329,43 @@ class RegionStream:
         The position is stored in the other region first and then locally. The local position
         is therefore never ahead of what the other region is known to have stored.
         """
-        assert self._position is not None, "the replication stream has started"
-        position = self._queue.resume_mark(self._position)
+        connection = self._connection
+        assert connection.position is not None, "the replication stream has started"
+        position = connection.queue.resume_mark(connection.position)
         await self._retries.record()  # This covers every transfer that `position` has passed.
         self._update_state()
-        full_sync = self._full_sync
+        full_sync = connection.full_sync
         if (owed := self._retries.owed_sync) is not None:
             told_from_hlc = max(owed.told_from_hlc, full_sync.told_from_hlc if full_sync else 0)
             full_sync = msgspec.structs.replace(owed, told_from_hlc=told_from_hlc)
-        recorded = position, self._status.state, full_sync
+        recorded = StoredProgress(position, self._status.state, full_sync)
         now_s = self._clock.monotonic_s()
-        has_state_changed = self._committed is None or recorded[1:] != self._committed[1:]
-        is_due = is_urgent or now_s - self._committed_at_s >= _COMMIT_INTERVAL_S
+        has_state_changed = connection.stored is None or recorded[1:] != connection.stored[1:]
+        is_due = is_urgent or now_s - connection.stored_at_s >= _COMMIT_INTERVAL_S
         has_recovered = self._has_recovered(position)
-        has_news = has_state_changed or (self._has_moved and is_due)
-        if not has_recovered and (recorded == self._committed or not has_news):
+        has_news = has_state_changed or (connection.has_moved and is_due)
+        if not has_recovered and (recorded == connection.stored or not has_news):
             return
         if self._handshakes.age_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
             return  # The new position would have concealed that the region has lost data.
         region = self._ports.gateway.settings.region
-        batch = Batch(region, (), (), told=position, told_after=self._heard)
+        batch = Batch(region, (), (), told=position, told_after=connection.heard)
         await self._tasks.run_blocking(self._ports.other.send_changes, batch)
         if has_recovered:
             self._status.recover()
             self._update_state()
-            recorded = position, self._status.state, full_sync
-        if self._committed is not None and position != self._committed[0]:
+            recorded = StoredProgress(position, self._status.state, full_sync)
+        if connection.stored is not None and position != connection.stored.position:
             self._local_failure_count = 0
         progress = None if full_sync is None else full_sync.encode()
         await self._status.commit(position, StreamNote(FULL_SYNC_KEY, progress))
-        self._committed, self._committed_at_s, self._heard = recorded, now_s, position
-        self._has_moved = position != self._position
+        connection.stored, connection.stored_at_s, connection.heard = recorded, now_s, position
+        connection.has_moved = position != connection.position
 
     def _has_recovered(self, delivered: StreamPosition) -> bool:
         """Returns whether the stream has failed, and the changes that failed have made progress."""
         if self._link.has_failed_in_scan:
-            is_over = self._full_sync is None and not self._retries.backlog.version_count
+            is_over = self._connection.full_sync is None and not self._retries.backlog.version_count
         else:
             is_over = delivered.sequence_number >= self._failed_number
         if is_over:
@@ -382,57 +376,52 @@ class RegionStream:
 
     async def _send_next(self) -> float:
         """Queues the next changes of the log, of the full sync and of the retries."""
-        assert self._position is not None, "the replication stream has started"
+        assert self._connection.position is not None, "the replication stream has started"
         try:
-            found = await self._tasks.run_blocking(self._next_changes, self._position)
+            found = await self._tasks.run_blocking(self._next_changes, self._connection.position)
         except LogPositionLostError:
             await self._start_full_sync(
                 "the changes that the region still needs have been removed from the log"
             )
             return 0.0
-        self._link.delivered_hlc = self._queue.resume_mark(found.before).hlc
+        self._link.delivered_hlc = self._connection.queue.resume_mark(found.before).hlc
         self._report_current_lag(found.before, found.applied)
         if found.has_records:
             await self._relay_removals(found.changes, found.before)
             await self._enqueue(found.changes, found.before)
-            self._position = found.position
-            self._has_moved |= found.needs_commit
+            self._connection.position = found.position
+            self._connection.has_moved |= found.needs_commit
             if found.needs_full_sync:
                 await self._start_full_sync("a bucket was renamed")
-        has_synced = await self._advance_full_sync(self._queue.resume_mark(self._position))
+        has_synced = await self._advance_full_sync(
+            self._connection.queue.resume_mark(self._connection.position)
+        )
         has_retried = await self._retries.step()
-        if self._filling is None:
-            self._fill(self._retries.take_due_sync())
+        if self._connection.full_sync is None:
+            self._connection.fill(self._retries.take_due_sync())
         self._update_state()
         has_work = found.has_records or has_synced
-        is_idle = all(each.is_idle for each in self._queues())
+        is_idle = all(each.is_idle for each in self._connection.queues)
         if found.changes or has_synced or not found.has_records:
-            await self._save_progress(is_urgent=not has_work and self._queue.is_idle)
+            await self._save_progress(is_urgent=not has_work and self._connection.queue.is_idle)
         # A new position reveals if the region is later restored to a state before the retry.
-        self._has_moved |= has_retried
+        self._connection.has_moved |= has_retried
         if has_work or has_retried:
             return 0.0
         if is_idle:
             return _POLL_INTERVAL_S
-        if not all(each.is_idle for each in self._queues()):
+        if not all(each.is_idle for each in self._connection.queues):
             await self._link.wait(_POLL_INTERVAL_S)
         return 0.0
 
-    def _queues(self) -> list[ChangeQueue[Any]]:
-        syncing = [] if self._filling is None else [self._filling.queue]
-        return [self._queue, self._retries.queue, *syncing]
-
     async def _advance_full_sync(self, delivered: StreamPosition) -> bool:
         """Returns whether a full sync is running and has made progress."""
-        if (filling := self._filling) is None:
-            return False
-        has_scanned = await filling.scan(delivered.hlc)
-        previous, self._full_sync = self._full_sync, filling.progress
-        if self._full_sync is None:
-            self._filling = None
-        if self._full_sync != previous and self._link.has_failed_in_scan:
+        previous = self._connection.full_sync
+        has_scanned = await self._connection.advance_full_sync(delivered.hlc)
+        has_advanced = self._connection.full_sync != previous
+        if has_advanced and self._link.has_failed_in_scan:
             self._link.suspects.clear()
-        return has_scanned or self._full_sync != previous
+        return has_scanned or has_advanced
 
     async def _relay_removals(self, changes: Sequence[Change], position: StreamPosition) -> None:
         """Sends the tombstones from third regions that bucket deletions in `changes` rely on."""
@@ -441,30 +430,32 @@ class RegionStream:
             pages = relayed_removals(self._ports.index, changes, self._ports.other.name, regions)
             while (page := await self._tasks.run_blocking(lambda: next(pages, None))) is not None:
                 await self._enqueue(page, position)
-                while self._queue.is_full:
+                while self._connection.queue.is_full:
                     await self._link.wait(_POLL_INTERVAL_S)
                     self._link.check()
 
     def _update_state(self) -> None:
-        if waiting := [each.ahead_ms for each in self._queues() if each.waits_for_clock]:
+        if waiting := [each.ahead_ms for each in self._connection.queues if each.waits_for_clock]:
             if self._status.phase is not Phase.WAITING:
                 self._status.enter(Phase.WAITING, _CLOCK_IS_BEHIND, max(waiting))
             return
         reason = "" if self._retries.owed_sync is None else _OWES_SYNC
-        phase = Phase.FILLING if reason or self._full_sync is not None else Phase.FOLLOWING
+        phase = (
+            Phase.FILLING if reason or self._connection.full_sync is not None else Phase.FOLLOWING
+        )
         self._status.enter(phase, reason, self._handshakes.ahead_ms)
 
     def _next_changes(self, position: StreamPosition) -> ChangedRows:
-        if self._queue.is_full:
+        if self._connection.queue.is_full:
             return ChangedRows([], position, position, self._applied().sequence_number)
         return read_changes(self._ports.index, self._ports.log, position, _READ_SIZE_BYTES_MAX)
 
     # --- Replication lag
 
     def _report_current_lag(self, position: StreamPosition, applied: int) -> None:
-        settled = self._queue.resume_mark(position)
+        settled = self._connection.queue.resume_mark(position)
         count = applied - settled.sequence_number
-        full_sync = self._retries.owed_sync or self._full_sync
+        full_sync = self._retries.owed_sync or self._connection.full_sync
         found = [settled.hlc] if count else []
         found += [full_sync.since_hlc] if full_sync is not None and full_sync.since_hlc else []
         self.report_lag(count, min(found, default=0))
@@ -509,4 +500,6 @@ class RegionStream:
             self._failed_number = max(self._failed_number, position.sequence_number + 1)
             raise
         may_repeat = position.sequence_number < self._attempted_number
-        await self._queue.add(prepared, position, may_repeat=may_repeat, is_announced=is_announced)
+        await self._connection.queue.add(
+            prepared, position, may_repeat=may_repeat, is_announced=is_announced
+        )

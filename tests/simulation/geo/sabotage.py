@@ -40,7 +40,7 @@ def _forget_uploads(self: ChangeQueue[Any], position: StreamPosition) -> StreamP
 async def _go_on_from_here(self: RegionStream, reason: str) -> None:
     """Leaves out what the log has let go of."""
     del reason
-    self._position = await self._tasks.run_blocking(self._applied)
+    self._connection.position = await self._tasks.run_blocking(self._applied)
 
 
 def _compare_nothing(self: FullSync, index: Any) -> tuple[list[Any], None]:

@@ -1,0 +1,90 @@
+"""The work of a region stream that exists only in memory, between two failures."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rucket.jobs.regions.filling import Filling
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from rucket.jobs.regions.ports import StreamPorts
+    from rucket.jobs.regions.queue import ChangeQueue
+    from rucket.jobs.regions.retries import Retries
+    from rucket.model.records import StreamPosition
+    from rucket.service.geo.full_sync import FullSync
+    from rucket.service.geo.stream_notes import StreamState
+    from rucket.state.changes import Change
+
+
+class StoredProgress(NamedTuple):
+    """What a stream stores in the index, so that a new leader can resume."""
+
+    position: StreamPosition
+    state: StreamState
+    full_sync: FullSync | None
+
+
+class Connection:
+    """Everything that a stream discards when it returns to its stored position.
+
+    Args:
+        prepare_scan: Returns the changes of a full sync's page that must be sent.
+
+    Attributes:
+        position: How far the log has been read, or None before the first handshake.
+        heard: The position that the other region has stored.
+        full_sync: The progress of the full sync at the last step, or None without a full sync.
+        queue: The changes of the log that have not been delivered yet.
+        stored: What this connection has last committed.
+        has_moved: Whether the log has had changes to send since then.
+    """
+
+    def __init__(
+        self,
+        ports: StreamPorts,
+        retries: Retries,
+        prepare_scan: Callable[[Sequence[Change]], Awaitable[Sequence[Change]]],
+    ) -> None:
+        self._ports = ports
+        self._retries = retries
+        self._prepare_scan = prepare_scan
+        self._filling: Filling | None = None
+        self.position: StreamPosition | None = None
+        self.heard: StreamPosition | None = None
+        self.full_sync: FullSync | None = None
+        self.queue: ChangeQueue[StreamPosition] = retries.new_queue(is_scan=False)
+        self.stored: StoredProgress | None = None
+        self.stored_at_s = 0.0
+        self.has_moved = False
+
+    @property
+    def queues(self) -> list[ChangeQueue[Any]]:
+        """The queues of the log, of the retries and of a running full sync."""
+        syncing = [] if self._filling is None else [self._filling.queue]
+        return [self.queue, self._retries.queue, *syncing]
+
+    def close(self) -> None:
+        """Abandons all transfers of the log and of the full sync."""
+        self.queue.abandon()
+        self.fill(None)
+
+    def fill(self, full_sync: FullSync | None) -> None:
+        """Starts a full sync, and discards the progress of an unfinished one."""
+        if self._filling is not None:
+            self._filling.queue.abandon()
+        self._filling, self.full_sync = None, full_sync
+        if full_sync is not None:
+            queue: ChangeQueue[FullSync | None] = self._retries.new_queue(is_scan=True)
+            self._filling = Filling(self._ports, queue, full_sync, self._prepare_scan)
+
+    async def advance_full_sync(self, delivered_hlc: int) -> bool:
+        """Queues the next page of the full sync, if there is one. Returns whether it did."""
+        if (filling := self._filling) is None:
+            return False
+        has_scanned = await filling.scan(delivered_hlc)
+        self.full_sync = filling.progress
+        if self.full_sync is None:
+            self._filling = None
+        return has_scanned

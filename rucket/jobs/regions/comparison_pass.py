@@ -31,7 +31,6 @@ from rucket.model.errors import (
     EncryptionKeyError,
     RegionRejectedError,
 )
-from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
 from rucket.model.imported_ids import written_hlc
 from rucket.model.region_messages import Result, SentBucket, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
@@ -42,6 +41,7 @@ from rucket.service.geo.comparison.resolutions import (
     gap_of,
     resolution_for,
 )
+from rucket.service.geo.compatibility.locks import unreturnable_versions
 from rucket.service.geo.moves import MoveOrder
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
@@ -59,7 +59,6 @@ from rucket.state.changes import (
 from rucket.state.entity_kinds import KINDS
 from rucket.state.restore_notes import may_have_unrecorded_changes
 from rucket.state.rules.stream_rules import stream_position
-from rucket.state.tombstones import defeats_deletion
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Sequence
@@ -216,7 +215,10 @@ class ComparisonPass:
         for source, change in enumerate(changes):
             if source not in sources and isinstance(change, VersionChange):
                 await self._record_unrepaired(change, _UNREADABLE)
-        for index in await self._unreturnable(offered.batch):
+        ports = self._ports
+        local = ports.context.settings.region
+        handshake = partial(ports.tasks.run_blocking, ports.peer.handshake, local)
+        for index in await unreturnable_versions(offered.batch, ports.read, handshake):
             await self._record_unrepaired(changes[offered.sources[index]], _CANNOT_RETURN)
         wanted = await self._select(offered.batch)
         if not wanted:
@@ -233,27 +235,6 @@ class ComparisonPass:
             if change in failed:
                 cause = errors.get(change, "the difference remained after a merge")
                 await self._record_unrepaired(change, cause)
-
-    async def _unreturnable(self, batch: Batch) -> list[int]:
-        """Returns the versions that a lock has kept here, but that the peer cannot take back.
-
-        A peer below cluster version 7 has a tombstone, and so reports the version as present.
-        """
-        ports = self._ports
-        kept = await ports.read(
-            lambda snapshot: [
-                index
-                for index, each in enumerate(batch.changes)
-                if isinstance(each, SentVersion)
-                and defeats_deletion(
-                    snapshot, batch.buckets[each.bucket].name, each.key, each.metadata
-                )
-            ]
-        )
-        if not kept:
-            return []
-        peer = await ports.tasks.run_blocking(ports.peer.handshake, ports.context.settings.region)
-        return kept if peer.cluster_version < CHECKED_REMOVALS_VERSION else []
 
     async def _select(self, batch: Batch) -> dict[int, bool]:
         """Selects the changes to repair, and records the undecided changes.

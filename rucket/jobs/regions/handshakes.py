@@ -8,20 +8,16 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.region_messages import PROTOCOL_VERSION
+from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.stream_notes import SENT_KEY, TARGETS_KEY
 from rucket.service.geo.watermarks import (
     has_reported_progress,
     received_position,
     replicated_to_targets,
 )
-from rucket.service.region_support import LACKS_IAM_KEY
-from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.state.commands import StreamNote
-from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
@@ -100,16 +96,10 @@ class Handshakes:
             await self._ports.commit_notes(note)
 
     async def _record_iam_support(self) -> None:
-        """Records whether the other region's release is too old to enforce the IAM groups and
-        permissions boundaries that are in use.
-        """
-        # A new cluster has the oldest version only for the moments before it raises the version.
-        is_behind = OLDEST_CLUSTER_VERSION < self.peer_version < IAM_VERSION
         with self._ports.gateway.index.snapshot() as snapshot:
-            is_behind = is_behind and supports_iam_records(snapshot)
-            is_recorded = stream_note(snapshot, self._ports.stream, LACKS_IAM_KEY) is not None
-        if is_behind != is_recorded:
-            await self._ports.commit_notes(StreamNote(LACKS_IAM_KEY, b"1" if is_behind else None))
+            note = iam_support_note(snapshot, self._ports.stream, self.peer_version)
+        if note is not None:
+            await self._ports.commit_notes(note)
 
     async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
         """Periodically records the other region's replication progress.

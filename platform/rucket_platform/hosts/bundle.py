@@ -6,7 +6,11 @@ from functools import cache
 from importlib import resources
 
 _AGENT = "rucket_platform.hosts.agent"
-_SHARED = ("rucket_platform.substrates.data_directories", "rucket_platform.substrates.site_files")
+_SHARED = (
+    "rucket.model.layout",
+    "rucket_platform.substrates.data_directories",
+    "rucket_platform.substrates.site_files",
+)
 _LOADER = """
 import importlib, importlib.machinery, sys
 

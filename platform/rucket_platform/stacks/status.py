@@ -244,7 +244,7 @@ def _disk_use_bytes(directory: Path) -> int:
         try:
             # Count allocated blocks, to measure preallocated segments and sparse files correctly.
             total += path.lstat().st_blocks * 512
-        except FileNotFoundError:
+        except (FileNotFoundError, PermissionError):
             continue
     return total
 

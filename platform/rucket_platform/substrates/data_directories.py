@@ -2,16 +2,19 @@
 
 A retired directory holds data that the cluster no longer needs. A disk change erases only retired
 directories. Only entries that Rucket creates are ever deleted. The host agent runs this module too,
-so it imports only the standard library.
+so it imports only the standard library and the layout, which is sent with it.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
+import re
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from rucket.model import layout
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -25,38 +28,7 @@ _IDENTITY = "rucket.json"
 _DEVICE_IDENTITY = "device.json"
 _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
-_TEMPORARY = ".rucket-tmp-*"
-_HEX_ID = "[0-9a-f]" * 8
-_ARCHIVES = (
-    "damaged",
-    "forgotten",
-    "consensus-damaged",
-    "consensus-left",
-    "embedded",
-    "rolled-back",
-)
-_CHECKPOINT = f"checkpoints/{'[0-9]' * 20}.ckpt"
-_INDEXES = ("index", "rebuilding", "rebuilt", "replaced")
-_SQLITE_SUFFIXES = ("", "-wal", "-shm", "-journal")
-# These patterns follow the directory layout in docs/internals/on_disk_format.md. An open wildcard
-# would also match an operator's files, so only names with Rucket's own prefix may have one. An
-# identity file comes last, so that an interrupted deletion can be repeated.
-_DEVICE_ENTRIES = (
-    *(_TEMPORARY, "files", "foreign", "packed", "quarantine", "probe", "restoring"),
-    "device.json",
-)
-_DATA_ENTRIES = (
-    *(f"{parent}{_TEMPORARY}" for parent in ("", "keys/", "seed/", "index/", "checkpoints/")),
-    *("LOCK", "reserve", "devices.json", "quarantine", "run", "state"),
-    *("wal", "wal-repaired", "wal-replaced"),
-    *("consensus", "consensus.json", "database.json", "moving-out"),
-    *(f"{name}-{_HEX_ID}" for name in _ARCHIVES),
-    *("keys/sealing.key", "keys/encryption.json", "seed/checkpoint"),
-    *(f"index/{name}.db{suffix}" for name in _INDEXES for suffix in _SQLITE_SUFFIXES),
-    *(_CHECKPOINT, f"{_CHECKPOINT}.damaged"),
-    *(f"blobs/{name}" for name in _DEVICE_ENTRIES),
-    *(CLAIM, _IDENTITY),
-)
+_CLAIMS = layout.Layout(rf"{re.escape(CLAIM)}(?:\.new)?")
 # A server whose data directory is removed writes these files again in its last seconds.
 _STATUS_FILES = (
     "reserve",
@@ -73,14 +45,33 @@ def content_of(path: str) -> str:
     A directory that does not exist counts as EMPTY.
     """
     try:
-        names = {entry.name for entry in Path(path).iterdir()} - {"lost+found", CLAIM}
+        names = _content(Path(path)) - {CLAIM}
     except FileNotFoundError:
         return EMPTY
     except OSError:
         return UNREADABLE
     if _MARKER in names:
         return RETIRED
-    return EMPTY if all(fnmatchcase(name, _TEMPORARY) for name in names) else USED
+    return USED if names else EMPTY
+
+
+def has_content(path: Path) -> bool:
+    """Whether `path` is a directory with more than the housekeeping files of other programs."""
+    return path.is_dir() and bool(_content(path))
+
+
+def _content(directory: Path, *layouts: layout.Layout) -> set[str]:
+    """Return the names in a directory, except housekeeping files and what an erasure leaves."""
+    names = set()
+    for entry in directory.iterdir():
+        if layout.HOUSEKEEPING.fullmatch(entry.name):
+            continue
+        inner = _subdirectory(entry, layouts or (layout.DATA_DIRECTORY, layout.DEVICE))
+        with contextlib.suppress(OSError):
+            if inner is not None and any(entry.iterdir()) and not _content(entry, inner):
+                continue
+        names.add(entry.name)
+    return names
 
 
 def holds_store(path: str) -> bool:
@@ -105,8 +96,14 @@ def is_device_of(device: Path, data_dir: Path) -> bool:
 
 def linked_entries(directory: Path) -> list[Path]:
     """Return the symbolic links behind which `delete` would leave Rucket's files."""
-    names = dict.fromkeys(pattern.partition("/")[0] for pattern in _own_entries(directory))
-    return [directory / name for name in names if (directory / name).is_symlink()]
+    layouts = _layouts_of(directory)
+    entries = sorted(directory.iterdir()) if directory.is_dir() else []
+    return [
+        entry
+        for entry in entries
+        if entry.is_symlink()
+        and any(each.owns(entry.name, layout.EntryKind.OTHER) for each in layouts)
+    ]
 
 
 def unrelated_file(data_dir: Path) -> Path | None:
@@ -124,7 +121,7 @@ def _files_outside_stores(directory: Path) -> Iterator[Path]:
         if any((directory / name).exists() for name in (_IDENTITY, _DEVICE_IDENTITY, _MARKER)):
             return
         for entry in directory.iterdir():
-            if entry.name in ("lost+found", CLAIM):
+            if entry.name == CLAIM or layout.HOUSEKEEPING.fullmatch(entry.name):
                 continue
             if entry.is_dir() and not entry.is_symlink():
                 yield from _files_outside_stores(entry)
@@ -151,7 +148,7 @@ def erase(path: str, keep: Sequence[str]) -> None:
         directory in Path(kept_path).resolve().parents for kept_path in keep
     ):
         return
-    remove_entries(directory, _own_entries(directory))
+    _remove_own(directory, _layouts_of(directory))
     # The marker is removed last, so that an interrupted erasure can be repeated.
     (directory / _MARKER).unlink()
 
@@ -163,7 +160,8 @@ def delete(directory: Path) -> None:
         OSError: A file could not be deleted.
     """
     if directory.is_dir():
-        remove_entries(directory, (*_own_entries(directory), _MARKER))
+        _remove_own(directory, _layouts_of(directory))
+        (directory / _MARKER).unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # It may be a mount point, or hold other files.
             directory.rmdir()
 
@@ -189,10 +187,39 @@ def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
                 parent.rmdir()
 
 
-def _own_entries(directory: Path) -> tuple[str, ...]:
+def _layouts_of(directory: Path) -> tuple[layout.Layout, ...]:
+    data = (layout.DATA_DIRECTORY, _CLAIMS)
     if not (directory / _DEVICE_IDENTITY).exists():
-        return _DATA_ENTRIES
-    return _DEVICE_ENTRIES + (_DATA_ENTRIES if (directory / _IDENTITY).exists() else ())
+        return data
+    return (layout.DEVICE, *(data if (directory / _IDENTITY).exists() else ()))
+
+
+def _subdirectory(entry: Path, layouts: Sequence[layout.Layout]) -> layout.Layout | None:
+    """Return the layout of one of Rucket's subdirectories, or None for any other entry."""
+    inner = next(filter(None, (each.subdirectory(entry.name) for each in layouts)), None)
+    return inner if inner is not None and not entry.is_symlink() and entry.is_dir() else None
+
+
+def _remove_own(directory: Path, layouts: Sequence[layout.Layout]) -> None:
+    """Delete Rucket's files below a directory, and the subdirectories that are then empty.
+
+    The identity files are deleted last, so that an interrupted deletion can be repeated.
+    """
+    last = {_DEVICE_IDENTITY: 1, CLAIM: 2, _IDENTITY: 3}
+    for entry in sorted(directory.iterdir(), key=lambda each: last.get(each.name, 0)):
+        inner = _subdirectory(entry, layouts)
+        if inner is None:
+            is_own = any(each.has_file(entry.name) for each in (*layouts, layout.TEMPORARY_FILES))
+            if is_own and (entry.is_symlink() or not entry.is_dir()):
+                entry.unlink(missing_ok=True)
+        elif not _is_live_store(entry):
+            _remove_own(entry, (inner,))
+            with contextlib.suppress(OSError):  # It holds other files.
+                entry.rmdir()
+
+
+def _is_live_store(directory: Path) -> bool:
+    return (directory / _IDENTITY).exists() and not (directory / _MARKER).exists()
 
 
 def _remove(entry: Path) -> bool:
@@ -203,7 +230,7 @@ def _remove(entry: Path) -> bool:
     if entry.is_symlink() or not entry.is_dir():
         entry.unlink()
         return True
-    if (entry / _IDENTITY).exists() and not (entry / _MARKER).exists():
+    if _is_live_store(entry):
         return False
     spared = [child for child in entry.iterdir() if not _remove(child)]
     if not spared:

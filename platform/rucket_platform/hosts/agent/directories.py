@@ -33,16 +33,11 @@ def prepare(directory: Directory, account: pwd.struct_passwd) -> None:
         raise Refused(f"{path} contains unrelated files. Specify an empty directory in `devices`.")
 
 
-def has_content(path: Path) -> bool:
-    """Whether `path` is a non-empty directory. A newly formatted file system counts as empty."""
-    return path.is_dir() and any(entry.name != "lost+found" for entry in path.iterdir())
-
-
 def used_bytes(path: Path) -> int:
     """Return the allocated size of everything below `path`."""
     total = 0
     for entry in path.rglob("*"):
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(FileNotFoundError, PermissionError):
             total += entry.lstat().st_blocks * _BLOCK_BYTES
     return total
 
@@ -65,7 +60,7 @@ def delete(paths: list[Path]) -> None:
         return
     owned = [path for path in paths if path.is_dir() and path.stat().st_uid == account.pw_uid]
     for path in paths:
-        if path not in owned and has_content(path):
+        if path not in owned and data_directories.has_content(path):
             raise Refused(
                 f"refusing to delete {path}, because it does not belong to the user {layout.USER}"
             )
@@ -77,7 +72,7 @@ def _adopt_if_empty(path: Path, account: pwd.struct_passwd) -> bool:
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     if path.stat().st_uid == account.pw_uid:
         return True
-    if has_content(path):
+    if data_directories.has_content(path):
         return False
     os.chown(path, account.pw_uid, account.pw_gid)
     path.chmod(0o700)

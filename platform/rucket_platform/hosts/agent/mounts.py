@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket_platform.hosts.agent import directories, layout, server, system
+from rucket_platform.hosts.agent import layout, server, system
+from rucket_platform.substrates import data_directories
 
 if TYPE_CHECKING:
     from rucket_platform.hosts.agent.messages import Directory
@@ -125,7 +126,7 @@ def _check_unrecorded(directory: Directory, actual: Path, result: MountReport) -
     # A node without a record was deployed by an earlier release. It keeps running where its data
     # is. If its data is gone, the most likely cause is a disk that is no longer mounted.
     was_used = server.read_settings().get("storage", {}).get("data_dir") == name
-    if (is_in_mount_area or was_used) and not directories.has_content(Path(name)):
+    if (is_in_mount_area or was_used) and not data_directories.has_content(Path(name)):
         result.problems.append(f"{finding}. Mount the disk, or {_OPT_IN}")
     else:
         result.warnings.append(f"{finding}. If that is intended, {_OPT_IN}")

@@ -32,6 +32,7 @@ from rucket_platform.hosts.agent.messages import (
     RemoveRequest,
 )
 from rucket_platform.hosts.agent.ownership import current_owner, require_owner
+from rucket_platform.substrates import data_directories
 
 _READY_WAIT_S = 10.0
 
@@ -103,7 +104,7 @@ def observe(request: ObserveRequest) -> NodeState:
         "release": releases.current(),
         "applied": system.read(layout.SETTINGS / "applied"),
         "owner": current_owner(),
-        "has_data": directories.has_content(Path(request["data_dir"])),
+        "has_data": data_directories.has_content(Path(request["data_dir"])),
         "used_bytes": sum(map(directories.used_bytes, paths)) if request.get("with_size") else 0,
     }
 

@@ -28,15 +28,45 @@ UNRELATED = {
     "index/index.db.backup",
     "seed/plants.new",
     "wal.new/a",
+    "wal/._0000000001.wal",
+    "wal/@eaDir/0000000001.wal",
+    "blobs/files/ab/.DS_Store",
+    "state/notes.json",
+    "damaged-0123cdef/notes.txt",
 }
+BLOB = "ab" * 16
+EXAMPLES = {
+    "NNNNNNNNNN": "0000000001",
+    r"spare-N": "spare-1",
+    r"(wal-repaired/|consensus-damaged-\w+)\n": r"\1/0000000001.wal\n",
+    r"/N/\n": "/1/0000000001.wal\n",
+    r"((?:-0123cdef|moving-out)/)\n": r"\1index/index.db\n",
+    "buckets/ID": "buckets/1",
+    "summaries/ID": "summaries/SEG",
+    "SEG": "0123456789ab",
+    "ID": BLOB,
+    "PPPP": "b101",
+    "XX|DD": "ab",
+    "/X/": "/0/",
+    "MS-RANDOM": f"{1:015}-{1:016}",
+    "RANGE": "1h",
+    r"tmp-\*": f"tmp-{1:024}",
+    r"run/\n": "run/jobs\n",
+    r"run/devices/\n": "run/devices/1.lost\n",
+    "leases/NAME": f"leases/gateway-{1:016}",
+    "cursors/NAME": "cursors/copies",
+}
+"""Turns each pattern in the manual into the path of a file."""
 
 
 def documented_files():
     manual = (REPOSITORY / "docs/internals/on_disk_format.md").read_text()
     tables = manual.partition("## How formats grow")[0].replace("XXXXXXXX", "0123cdef")
     tables = tables.replace("POSITION", f"{12:020}")
-    paths = re.findall(r"(?m)^\| `([^`]+)`", tables)
-    return {re.sub("/$", "/file", path) for path in paths if path != "blobs/"}
+    paths = "\n".join(re.findall(r"(?m)^\| `([^`]+)`", tables)) + "\n"
+    for placeholder, example in EXAMPLES.items():
+        paths = re.sub(placeholder, example, paths)
+    return set(paths.split()) - {"blobs/"}
 
 
 def create(directory, names):
@@ -64,9 +94,26 @@ def test_only_the_documented_layout_is_deleted(tmp_path, remove):
     assert files_in(tmp_path) == UNRELATED
 
 
+@pytest.mark.parametrize("remove", [data_directories.delete, retire_and_erase])
+def test_an_erased_directory_with_housekeeping_files_counts_as_empty(tmp_path, remove):
+    housekeeping = {".DS_Store", "@eaDir/a", "wal/.DS_Store", "blobs/files/ab/Thumbs.db"}
+    create(tmp_path, documented_files() | housekeeping)
+
+    remove(tmp_path)
+
+    assert files_in(tmp_path) == housekeeping
+    assert data_directories.content_of(str(tmp_path)) == data_directories.EMPTY
+
+
+def test_a_home_directory_does_not_count_as_empty(tmp_path):
+    create(tmp_path, [".ssh/authorized_keys"])
+
+    assert data_directories.has_content(tmp_path)
+
+
 def test_temporary_files_and_archives_are_deleted(tmp_path):
     checkpoint = f"checkpoints/{12:020}.ckpt"
-    archives = [f"{name}-0123cdef/a" for name in ("forgotten", "consensus-left")]
+    archives = ["forgotten-0123cdef/index/index.db", "consensus-left-0123cdef/0000000001.wal"]
     temporary = ["rucket.json.new", "keys/sealing.key.new", "seed/checkpoint.new"]
     indexes = ["index/index.db-wal", "index/rebuilt.db-shm", "index/replaced.db-journal"]
     create(tmp_path / "data", [*archives, *temporary, *indexes])
@@ -78,7 +125,7 @@ def test_temporary_files_and_archives_are_deleted(tmp_path):
 
 
 def test_unrelated_files_on_a_blob_device_remain(tmp_path):
-    create(tmp_path, ["device.json", "files/00/1", "packed/0/1.seg", "state/mine"])
+    create(tmp_path, ["device.json", f"files/ab/{BLOB}", "packed/0/0123456789ab.seg", "state/mine"])
 
     data_directories.delete(tmp_path)
 
@@ -96,12 +143,12 @@ def test_unrelated_files_in_a_node_directory_remain(tmp_path):
 
 def create_node(root, devices):
     """Create a node whose settings list the given devices. Each value is the device's owner."""
-    create(root, ["node/data/wal/1.wal"])
+    create(root, ["node/data/wal/0000000001.wal"])
     (root / "node/data/rucket.json").write_text('{"node_id": "mine"}')
     tables = ", ".join(f'{{path = "{root / name}"}}' for name in devices)
     (root / "node/rucket.toml").write_text(f"[storage]\ndevices = [{tables}]\n")
     for name, owner in devices.items():
-        create(root / name, ["files/00/1", "state/notes"])
+        create(root / name, [f"files/ab/{BLOB}", "state/notes"])
         if owner is not None:
             (root / name / "device.json").write_text(json.dumps({"content": {"node_id": owner}}))
     return NodeFiles(root / "node")
@@ -113,8 +160,8 @@ def test_only_the_devices_of_the_node_are_erased_and_reported(tmp_path, caplog):
     node.clean_up(node.directory / "data", delete_data=True)
 
     assert files_in(tmp_path) == {
-        *("own/state/notes", "unmounted/files/00/1", "unmounted/state/notes"),
-        *("foreign/device.json", "foreign/files/00/1", "foreign/state/notes"),
+        *("own/state/notes", f"unmounted/files/ab/{BLOB}", "unmounted/state/notes"),
+        *("foreign/device.json", f"foreign/files/ab/{BLOB}", "foreign/state/notes"),
     }
     assert [line for line in caplog.messages if "Erased" in line] == [
         f"Erased the data of node node in {tmp_path / name}." for name in ("own", "node/data")

@@ -31,4 +31,4 @@ def test_the_servers_own_directory_is_erased(disk, monkeypatch):
 
     directories.delete([disk])
 
-    assert not disk.exists()
+    assert sorted(disk.rglob("*")) == [disk / "state", disk / "state/terraform.tfstate"]

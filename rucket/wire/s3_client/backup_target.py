@@ -12,7 +12,7 @@ from rucket.ports.backup_target import BLOBS, ListedFile, folder_layout
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
 from rucket.wire.s3_client.backup_bucket import BackupBucket, S3Location
 from rucket.wire.s3_client.backup_lock import PERIOD_S, S3BackupLock
-from rucket.wire.s3_client.paging import IncompleteListingError, ListingCursor
+from rucket.wire.s3_client.paging import IncompleteListingError, ListingCursor, decode_key
 from rucket.wire.s3_client.peer import RESPONSE_SIZE_BYTES_MAX
 from rucket.wire.xml.reader import parse_document
 
@@ -139,7 +139,13 @@ class S3BackupTarget:
         greatest_key = ""
         try:
             while cursor.marker is not None:
-                query = {"list-type": "2", "prefix": prefix, **cursor.marker}
+                # Another program's key may have characters that XML cannot represent.
+                query = {
+                    "list-type": "2",
+                    "prefix": prefix,
+                    "encoding-type": "url",
+                    **cursor.marker,
+                }
                 body = self._bucket.request("GET", "", query).body
                 page = parse_document(body, "ListBucketResult", RESPONSE_SIZE_BYTES_MAX)
                 entries = [_entry(each) for each in page.children_named("Contents")]
@@ -166,4 +172,4 @@ class S3BackupTarget:
 
 def _entry(element: Element) -> tuple[str, int | None]:
     size = element.optional_text("Size") or ""
-    return element.required_text("Key"), int(size) if size.isdecimal() else None
+    return decode_key(element.required_text("Key")), int(size) if size.isdecimal() else None

@@ -83,6 +83,7 @@ _WITHOUT_BLOB_FILES = (
     "recovery/leave_cluster.py",
     "recovery/log_repair.py",
     "datadir/access.py",
+    "datadir/ownership.py",
     "backup/restored_devices.py",
     "datadir/run_files.py",
     "disk/audit_file.py",

@@ -20,7 +20,7 @@ _UNFILTERED = frozenset({"listdir", "scandir", "iterdir", "glob", "iglob", "rglo
 _ALLOWED = {
     # These apply a layout themselves.
     "disk/temporary_files.py",
-    "datadir/access.py",
+    "datadir/ownership.py",
     "observe/metric_directory.py",
     # These look for unrelated entries, and never open or delete them.
     "store/empty_directories.py",

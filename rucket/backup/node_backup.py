@@ -134,6 +134,8 @@ def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId
             try:
                 chunk = reader.read(offset, size_bytes)
             except DeviceError as error:
+                if error.is_inconclusive:
+                    raise
                 raise CorruptionError(f"blob {blob_id.hex()}", str(error)) from error
             writer.write(chunk)
         writer.finish()
@@ -327,6 +329,8 @@ class _BlobCopier:
                 self._record_missing(blob_id, str(error) if is_lost else "the blob is missing")
             return None
         except (CorruptionError, DeviceError) as error:
+            if isinstance(error, DeviceError) and error.is_inconclusive:
+                raise  # --skip-damaged must not omit a blob that may be intact.
             self._record_missing(blob_id, str(error))
             return None
         try:

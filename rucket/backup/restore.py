@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 from rucket.backup.node_backup import CHECKPOINTS, backup_blob_store, copy_blob, referenced_blobs
 from rucket.backup.node_files import DEVICES, IDENTITY, read_backup_file, read_devices
 from rucket.backup.restored_devices import RestoredDevices
-from rucket.datadir.access import LOCK_NAME, check_mounts, prepare_data_directory
-from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.access import check_mounts, prepare_data_directory
+from rucket.datadir.data_directory import LOCK_NAME, DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.blob_scrubbing import verify_blob
 from rucket.jobs.event_delivery import STREAM as EVENTS

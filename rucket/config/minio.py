@@ -346,8 +346,8 @@ def _check_directories(settings: Settings) -> None:
             owner = f"{os.geteuid()}:{os.getegid()}"
             raise DataDirectoryError(
                 f"user {owner} cannot write to {path}. Unlike MinIO's image, Rucket's image does "
-                f"not run as root. Mount a named volume at /data, run `chown -R {owner}` on the "
-                'mounted directory, or add `user: "0:0"` to the service in your Compose file'
+                f"not run as root. Mount a named volume at /data, or run `chown -R {owner}` on "
+                "the mounted directory"
             )
 
 

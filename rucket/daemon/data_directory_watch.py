@@ -11,7 +11,7 @@ import logging
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
-from rucket.datadir.access import LOCK_NAME
+from rucket.datadir.data_directory import LOCK_NAME
 from rucket.model.errors import DataDirectoryError, DeviceError, StorageFullError
 
 if TYPE_CHECKING:

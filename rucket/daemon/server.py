@@ -20,8 +20,10 @@ from rucket.daemon.preflight import check_addresses, check_member_addresses, reg
 from rucket.daemon.start_checks import check_data, check_machine
 from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
-from rucket.datadir.access import LOCK_NAME, prepare_data_directory
+from rucket.datadir.access import prepare_data_directory
 from rucket.datadir.damaged_metadata import set_damage_aside
+from rucket.datadir.data_directory import LOCK_NAME
+from rucket.datadir.ownership import mark_takeover
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.copy_on_write import disable_copy_on_write
 from rucket.disk.os_disk import OsDisk
@@ -67,6 +69,7 @@ def run_server(
         # These writes affect later starts, so they come after all checks. A refused start leaves
         # the format of the data directory unchanged.
         prepare_node_devices(settings.storage)
+        mark_takeover(settings.storage.data_dir)
         register_master_key(settings)
         write_members(settings)
         start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))

@@ -24,14 +24,10 @@ from rucket.daemon.preflight import (
 )
 from rucket.daemon.wiring.database import check_metadata_mode
 from rucket.daemon.wiring.replicated_log import shared_sealing_key
-from rucket.datadir.access import (
-    LOCK_NAME,
-    check_mounts,
-    check_ownership,
-    is_in_use,
-    refuse_minio_data,
-)
+from rucket.datadir.access import check_mounts, is_in_use, refuse_minio_data
 from rucket.datadir.cluster_membership import check_standalone
+from rucket.datadir.data_directory import LOCK_NAME
+from rucket.datadir.ownership import check_ownership
 from rucket.devices.node_devices import check_node_devices
 from rucket.disk.file_system_probe import check_file_system
 from rucket.disk.os_disk import OsDisk
@@ -72,7 +68,9 @@ def check_data(settings: Settings) -> None:
     Raises:
         OperatingError: the server cannot start.
     """
-    check_ownership(settings.storage.data_dir)
+    check_ownership(
+        settings.storage.data_dir, [str(each.path) for each in settings.storage.devices]
+    )
     check_node_devices(settings.storage)
     check_metadata_mode(settings)
     if not settings.cluster.is_enabled:

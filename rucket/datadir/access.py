@@ -13,8 +13,9 @@ import os
 import time
 from typing import TYPE_CHECKING, Final
 
-from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.data_directory import LOCK_NAME, DataDirectory
 from rucket.datadir.declared_mounts import refuse_missing_mount
+from rucket.datadir.ownership import warn_of_takeover
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import (
     DataDirectoryError,
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-
-LOCK_NAME: Final = "LOCK"
 
 # A killed server exits immediately unless it is blocked on its disk.
 _PREDECESSOR_WAIT_S: Final = 5.0
@@ -52,6 +51,7 @@ def prepare_data_directory(path: Path) -> int:
     Raises:
         DataDirectoryError: the directory is unusable, or another server is using it.
     """
+    warn_of_takeover(path)
     try:
         OsDisk().make_directory(str(path))
         descriptor = os.open(path / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -141,27 +141,11 @@ def is_in_use(path: Path) -> bool:
         os.close(descriptor)
 
 
-def check_ownership(data_dir: Path) -> None:
-    """Checks that this user can write the log and the index. Running an offline command as root can
-    leave files that only root can write.
-
-    Raises:
-        DataDirectoryError: the user lacks write access.
-    """
-    log, index = data_dir / "wal", data_dir / "index"
-    for path in (log, *sorted(log.glob("*.wal"))[-1:], index, *index.glob("*.db*")):
-        mode = os.R_OK | os.W_OK | (os.X_OK if path.is_dir() else 0)
-        if path.exists() and not os.access(path, mode, effective_ids=True):
-            raise DataDirectoryError(
-                f"the current user cannot write to {path}. Use `chown -R` to give the server's "
-                "user ownership of the whole data directory"
-            )
-
-
 def _unusable(path: Path, reason: object) -> DataDirectoryError:
     return DataDirectoryError(
         f"the data directory {path} can't be used: {reason}. Set storage.data_dir (-d) to a "
-        "directory that this user can write to"
+        "directory that this user can write to. If the directory belongs to another user, use "
+        "`chown -R` to give it to the server's user"
     )
 
 

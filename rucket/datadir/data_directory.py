@@ -72,6 +72,7 @@ releases refuse an upgraded directory.
 """
 _KNOWN_FORMAT_VERSIONS = range(1, DATA_DIRECTORY_FORMAT_VERSION + 1)
 SEALING_KEY_SIZE_BYTES = 32
+LOCK_NAME = "LOCK"
 
 _logger = logging.getLogger(__name__)
 

@@ -11,6 +11,7 @@ import fcntl
 import os
 import posixpath
 from contextlib import closing, contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rucket.disk.os_disk import OsDisk
@@ -68,10 +69,19 @@ class GcLock:
         flags = os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC
         with device_errors(self._path):
             try:
-                return os.open(self._path, flags, 0o600)
+                descriptor = os.open(self._path, flags, 0o600)
             except FileNotFoundError:
                 OsDisk().make_directory(posixpath.dirname(self._path))
-                return os.open(self._path, flags, 0o600)
+                descriptor = os.open(self._path, flags, 0o600)
+        if os.geteuid() == 0:
+            # Root may back up the server of another user, who must still be able to take the lock.
+            with suppress(OSError):
+                owner = Path(self._path).parent.stat()
+                status = os.fstat(descriptor)
+                is_new = status.st_uid == 0 and status.st_nlink == 1 and not status.st_size
+                if owner.st_uid and is_new and os.path.samestat(status, os.lstat(self._path)):
+                    os.fchown(descriptor, owner.st_uid, owner.st_gid)
+        return descriptor
 
 
 @contextmanager

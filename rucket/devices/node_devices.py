@@ -19,7 +19,7 @@ from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.devices.file_caches import open_segments_max
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import Compaction
-from rucket.model.errors import DataDirectoryError, DeviceError
+from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionError
 from rucket.model.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
@@ -546,6 +546,8 @@ class DeviceWatch:
         try:
             free_bytes = self._disk.free_bytes(path)
             used_bytes = self._disk.capacity_bytes(path) - free_bytes
+        except FilePermissionError:
+            return DeviceView(number, path, state)
         except (DeviceError, FileNotFoundError):
             return DeviceView(number, path, DeviceState.LOST)
         return DeviceView(number, path, state, free_bytes, used_bytes)

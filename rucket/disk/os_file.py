@@ -18,7 +18,7 @@ from rucket.disk.direct_writes import (
     BufferQueue,
     write_pages,
 )
-from rucket.model.errors import DeviceError, StorageFullError
+from rucket.model.errors import DeviceError, FilePermissionError, StorageFullError
 from rucket.ports.disk import File
 
 if TYPE_CHECKING:
@@ -56,6 +56,7 @@ class device_errors:  # noqa: N801 - used like the context managers of contextli
 
     Raises:
         StorageFullError: the device is out of space.
+        FilePermissionError: the user may not access the path.
         DeviceError: any other I/O error.
     """
 
@@ -73,6 +74,12 @@ class device_errors:  # noqa: N801 - used like the context managers of contextli
         if error.errno in _NO_SPACE:
             raise StorageFullError(
                 f"no space left on the device for {self._path}. Free up or add disk space"
+            ) from error
+        # EPERM is not included, because it also reports an immutable file or a missing feature.
+        if error.errno == errno.EACCES:
+            raise FilePermissionError(
+                f"{self._path}: {error.strerror}. Use `chown -R` to give the server's user "
+                "ownership of the whole data directory, device or backup directory"
             ) from error
         raise DeviceError(f"{self._path}: {error.strerror or error}") from error
 

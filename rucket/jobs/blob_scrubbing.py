@@ -288,6 +288,8 @@ def _read(blobs: BlobSource, blob_id: BlobId, offset: int, result: ScrubStepResu
     except CorruptionError as error:
         return _ReadOutcome(kind=FindingKind.BLOB_CORRUPT, detail=str(error))
     except (DeviceError, UnknownFormatError) as error:
+        if isinstance(error, DeviceError) and error.is_inconclusive:
+            raise  # The job reports the error, and repeats the step later.
         return _ReadOutcome(kind=FindingKind.BLOB_UNREADABLE, detail=str(error))
     result.size_bytes += stop - start
     return _ReadOutcome(stop=stop if stop < size_bytes else None)

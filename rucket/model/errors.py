@@ -540,6 +540,24 @@ class DeviceError(OperatingError):
         """
         return isinstance(self.__cause__, OSError) and self.__cause__.errno in _EXHAUSTED
 
+    @property
+    def is_inconclusive(self) -> bool:
+        """Whether the error says nothing about the state of the device or its data.
+
+        Such an error must never be reported as damage, or lead to a repair or a deletion.
+        """
+        return self.is_exhaustion or isinstance(self, FilePermissionError)
+
+
+CHOWN_ADVICE = (
+    "Use `chown -R` to give the server's user ownership of the whole data directory and of every "
+    "device"
+)
+
+
+class FilePermissionError(DeviceError):
+    """This user may not access a file or directory. The device and the data may be intact."""
+
 
 class DeviceUnavailableError(DeviceError):
     """A blob device is lost, or no device accepts blobs. Other requests are unaffected."""

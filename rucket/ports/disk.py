@@ -5,7 +5,8 @@ only after `File.sync_data`, and a directory entry only after `Disk.sync_directo
 absolute.
 
 Unless documented otherwise, every method raises StorageFullError when the device is out of space
-(ENOSPC, EDQUOT) and DeviceError for any other I/O error. The original OSError is the cause.
+(ENOSPC, EDQUOT), FilePermissionError when access is denied (EACCES), and DeviceError for any other
+I/O error. The original OSError is the cause.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from rucket.datadir.access import DataDirectoryInUseError, prepare_data_directory
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.metadata_mode import require_embedded_mode
+from rucket.datadir.ownership import check_ownership
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, DataDirectoryError
 
@@ -31,12 +32,18 @@ def offline(
         is_any_mode: whether the command also supports a node whose metadata is in a database.
 
     Raises:
-        ConfigurationError: the path is not a data directory, or a server is using it.
+        ConfigurationError: the path is not a data directory, it belongs to another user, or a
+            server is using it.
         UnknownFormatError: a newer release wrote the directory.
     """
-    if not (data_dir / "rucket.json").is_file() and not (data_dir / "wal").is_dir():
+    try:
+        is_found = (data_dir / "rucket.json").is_file() or (data_dir / "wal").is_dir()
+    except PermissionError:
+        is_found = True  # The check of the ownership explains this error.
+    if not is_found:
         raise ConfigurationError(f"no data directory found at {data_dir}")
     try:
+        check_ownership(data_dir)
         lock_descriptor = prepare_data_directory(data_dir)
     except DataDirectoryInUseError as error:
         raise ConfigurationError(f"{error}. {advice}") from error

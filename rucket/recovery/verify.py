@@ -26,6 +26,7 @@ from rucket.model.errors import (
     CorruptionError,
     DataDirectoryError,
     DeviceUnavailableError,
+    FilePermissionError,
     OperatingError,
     UnknownFormatError,
 )
@@ -432,6 +433,8 @@ def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: Verify
         return 0
     except DeviceUnavailableError:
         return 0  # the lost device has already been reported
+    except FilePermissionError:
+        raise
     except OperatingError as error:
         report.add(Area.BLOBS, subject, str(error))
         return 0

@@ -85,4 +85,4 @@ def test_the_default_command_uses_bitnamis_volume_and_explains_a_directory_of_ro
         log = container.logs().decode()
 
     assert "cannot write to /bitnami/minio/data" in log
-    assert 'user: "0:0"' in log
+    assert "chown -R 10001:10001" in log

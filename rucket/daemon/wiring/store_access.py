@@ -11,8 +11,9 @@ from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.discovery import with_members
 from rucket.daemon.wiring.build import build_maintenance
 from rucket.daemon.wiring.database import check_metadata_mode
-from rucket.datadir.access import LOCK_NAME, is_in_use
+from rucket.datadir.access import is_in_use
 from rucket.datadir.cluster_membership import is_cluster_node
+from rucket.datadir.data_directory import LOCK_NAME
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemClock

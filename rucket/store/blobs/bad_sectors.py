@@ -56,7 +56,7 @@ class BadSectorTolerantFile:
         try:
             return self._file.read_at(offset, size_bytes)
         except DeviceError as error:
-            if error.is_exhaustion or self.bad_count >= BAD_BLOCKS_MAX:
+            if error.is_inconclusive or self.bad_count >= BAD_BLOCKS_MAX:
                 raise
             if size_bytes <= RECORD_ALIGNMENT_BYTES:
                 self.bad_count += 1

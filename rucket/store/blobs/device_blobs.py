@@ -271,7 +271,7 @@ def read_bulk(
         except (CorruptionError, FileNotFoundError):
             pass
         except DeviceError as error:
-            if error.is_exhaustion:
+            if error.is_inconclusive:
                 raise
         bodies.append(body)
     return bodies

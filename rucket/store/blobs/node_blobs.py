@@ -34,6 +34,7 @@ from rucket.model.errors import (
     DeviceError,
     DeviceHungError,
     DeviceUnavailableError,
+    FilePermissionError,
     OperatingError,
     StorageFullError,
 )
@@ -393,7 +394,7 @@ class NodeBlobs(Blobs):
         except (CorruptionError, FileNotFoundError):
             return None
         except DeviceError as error:
-            if error.is_exhaustion:
+            if error.is_inconclusive:
                 raise
             return None
 
@@ -572,7 +573,7 @@ class NodeBlobs(Blobs):
         self, blob_id: BlobId, size_bytes: int, write: Callable[[AdoptingBlobs], T]
     ) -> tuple[int, T]:
         """Runs a write on the best device for a replica, skipping full or unusable devices."""
-        full_error: StorageFullError | None = None
+        refusal: StorageFullError | FilePermissionError | None = None
         for number in self._write_order(blob_id):
             device = self._devices[number]
             if self._refuses_writes(number):
@@ -581,7 +582,7 @@ class NodeBlobs(Blobs):
                 self._cached_free_bytes(number) < size_bytes + REPLICA_HEADROOM_BYTES
                 or number in self._full_devices
             ):
-                full_error = full_error or StorageFullError(
+                refusal = refusal or StorageFullError(
                     f"{device.path} has no free space for replicas from other nodes"
                 )
                 continue
@@ -590,12 +591,12 @@ class NodeBlobs(Blobs):
             self._free_bytes[number] = (measured_s, free_bytes - size_bytes)
             try:
                 return number, write(device.blobs)
-            except StorageFullError as error:
-                full_error = full_error or error
+            except (StorageFullError, FilePermissionError) as error:
+                refusal = refusal or error
             except (DeviceError, FileNotFoundError) as error:
                 self.record_error(number, error)
-        if full_error is not None:
-            raise full_error
+        if refusal is not None:
+            raise refusal
         raise DeviceUnavailableError(
             f"no device can store a replica of blob {blob_id.hex()}: this node has only failed, "
             "missing or draining devices"
@@ -662,7 +663,7 @@ class NodeBlobs(Blobs):
         Returns the number of the device and the result of the write.
         """
         numbers = {number for number in serving if self._devices[number].weight > 0}
-        full_error: StorageFullError | None = None
+        refusal: StorageFullError | FilePermissionError | None = None
         while candidates := self._candidates(numbers):
             number = choose_device(candidates, size_bytes_expected, self._random, preferred).number
             try:
@@ -671,14 +672,16 @@ class NodeBlobs(Blobs):
             except StorageFullError as error:
                 if number not in self._full_devices:
                     self._free_bytes[number] = (self._clock.monotonic_s(), 0)
-                full_error = error
+                refusal = error
+            except FilePermissionError as error:
+                refusal = error
             except (DeviceError, FileNotFoundError) as error:
                 self.record_error(number, error)
             else:
                 return number, written
             numbers.discard(number)
-        if full_error is not None:
-            raise full_error
+        if refusal is not None:
+            raise refusal
         raise DeviceUnavailableError(
             f"cannot store new blobs ({description}): all suitable devices have failed or are "
             "missing. Repair or replace a device and restart the server"
@@ -738,9 +741,9 @@ class NodeBlobs(Blobs):
         """Flags a device as failed or lost after a write error, for all processes of the node.
 
         Raises:
-            DeviceError: `error` itself, if it indicates resource exhaustion and not a device fault.
+            DeviceError: `error` itself, if it does not indicate a device fault.
         """
-        if isinstance(error, DeviceError) and error.is_exhaustion:
+        if isinstance(error, DeviceError) and error.is_inconclusive:
             raise error
         path = self._devices[number].path
         flag = DeviceFlag.FAILED if self._is_present(number) else DeviceFlag.LOST
@@ -753,7 +756,9 @@ class NodeBlobs(Blobs):
             self._disk.modified_ms(
                 f"{device.path}/{IDENTITY_NAME}" if device.has_identity else device.path
             )
-        except (FileNotFoundError, DeviceError):
+        except DeviceError as error:
+            return error.is_inconclusive
+        except FileNotFoundError:
             return False
         return True
 

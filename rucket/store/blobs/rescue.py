@@ -23,7 +23,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
-from rucket.model.errors import CorruptionError, DeviceError
+from rucket.model.errors import CorruptionError, DeviceError, FilePermissionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import BlobKind
 from rucket.store.blobs.draining import CHUNK_SIZE_BYTES, copy_blob
@@ -144,6 +144,8 @@ class DeviceRescue:
                         not blob_id.startswith(prefixes) and self._is_referenced(blob_id)
                     ):
                         yield partial(handle, blob_id)
+        except FilePermissionError:
+            raise
         except (DeviceError, FileNotFoundError) as error:
             self._has_listing_failed = True
             self._log_failure("the replicas and relocated blobs", error)
@@ -186,6 +188,8 @@ class DeviceRescue:
             return
         try:
             reader = self._source.open(blob_id)
+        except FilePermissionError:
+            raise  # The blob can be moved once its owner is corrected.
         except (CorruptionError, DeviceError, FileNotFoundError) as error:
             self._skip_blob(blob_id, error)
             return
@@ -231,6 +235,8 @@ def _source_reader(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], 
         try:
             return reader.read(offset, size_bytes)
         except DeviceError as error:
+            if error.is_inconclusive:
+                raise
             raise CorruptionError(f"blob {blob_id.hex()}", str(error)) from error
 
     return read

@@ -11,8 +11,7 @@ import pytest
 from rucket.daemon import data_directory_watch
 from rucket.daemon.data_directory_watch import require_working, watch_data_directory
 from rucket.daemon.handshake import FINAL_EXIT_CODES, exit_code_of
-from rucket.datadir.access import LOCK_NAME
-from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.data_directory import LOCK_NAME, DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DataDirectoryError
 from rucket.runtime.asyncio_tasks import AsyncioTasks

@@ -12,7 +12,8 @@ import pytest
 
 from rucket.config.settings import Settings
 from rucket.daemon.preflight import check_addresses, check_member_addresses, check_tls
-from rucket.datadir.access import check_ownership, prepare_data_directory
+from rucket.datadir.access import prepare_data_directory
+from rucket.datadir.ownership import check_ownership
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.net.certificate_dates import validity_problem
 from rucket.runtime.system import SystemClock

@@ -88,7 +88,7 @@ def sealed_identity_of(metadata: ObjectMetadata) -> bytes:
 
 def raise_if_inconclusive(error: Exception) -> None:
     """Raises an error that says nothing about the data, such as a lack of file descriptors."""
-    if isinstance(error, DeviceError) and error.is_exhaustion:
+    if isinstance(error, DeviceError) and error.is_inconclusive:
         raise error
 
 

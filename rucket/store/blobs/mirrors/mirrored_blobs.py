@@ -146,7 +146,7 @@ class MirroredBlobs:
         except CorruptionError:
             return True
         except DeviceError as error:
-            if error.is_exhaustion:
+            if error.is_inconclusive:
                 raise
         return False
 

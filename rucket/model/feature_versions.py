@@ -68,3 +68,6 @@ SUMMARIES_VERSION: Final = 7  # Segments and mirrors have summaries.
 TRANSFERS_VERSION: Final = 7  # A region receives medium objects whole, and pieces of any size.
 
 HELD_KEYS_VERSION: Final = 8  # Bucket replication defers the keys that may have old state.
+FURTHER_KEYS_VERSION: Final = 8  # A new key or secret from another region is not a pending grant.
+GRANT_TIMES_VERSION: Final = 8  # Earlier states keep their end times and deleted IAM records.
+PERMISSION_STATUS_VERSION: Final = 8  # A restriction lane stores its peer's pending grants.

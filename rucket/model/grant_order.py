@@ -94,12 +94,21 @@ class PendingChanges(Record, frozen=True):
         return self.from_hlc <= hlc and not 0 < self.next_hlc <= hlc
 
 
+class PendingSummary(Record, frozen=True):
+    """The number of a region's pending grants, and the timestamp of the oldest, which may be 0."""
+
+    count: int
+    oldest_hlc: Hlc
+
+
 class EarlierAccess(Record, frozen=True):
     """The document `EARLIER_ACCESS`.
 
     Attributes:
         states: For each earlier state, the documents that differ from the current documents. None
             stands for a document that did not exist.
+        end_hlcs: The timestamp at which each state ended, or nothing if that is unknown.
     """
 
     states: tuple[dict[str, bytes | None], ...]
+    end_hlcs: tuple[Hlc, ...] = ()

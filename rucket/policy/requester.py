@@ -127,6 +127,8 @@ class Requester:
         tags: The principal tags, as pairs of key and value.
         earlier: The same requester before each pending grant from another region. A
             request must also be allowed for each of these.
+        since_hlc: If there are earlier states, the time at which this state began. It is 0 for the
+            oldest state.
     """
 
     canonical_id: str
@@ -141,6 +143,7 @@ class Requester:
     session: Session | None = None
     tags: tuple[tuple[str, str], ...] = ()
     earlier: tuple[Requester, ...] = ()
+    since_hlc: int = field(default=0, compare=False)
 
     def narrowed(self, *policies: NamedPolicy) -> Requester:
         """Returns a copy that is restricted to the actions allowed by any of `policies`."""

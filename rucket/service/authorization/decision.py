@@ -375,7 +375,7 @@ def decide(
         return strictest(
             decide(each, state, metadata, is_for_account=is_for_account)
             for each in states_of_access(access)
-            for state in states_of_bucket(bucket)
+            for state in states_of_bucket(bucket, each.requester.since_hlc)
         )
     if COMPATIBILITY in bucket.configurations and (others := restricted_spellings(access, bucket)):
         documents = {

@@ -5,6 +5,7 @@ See `rucket.state.grants.ordering`.
 
 from __future__ import annotations
 
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -41,13 +42,19 @@ def may_have_policy(bucket: BucketInfo) -> bool:
     return POLICY in bucket.configurations or EARLIER_ACCESS in bucket.configurations
 
 
-def states_of_bucket(bucket: BucketInfo) -> list[BucketInfo]:
-    """Returns a bucket with its current settings, followed by each earlier state."""
+def states_of_bucket(bucket: BucketInfo, since_hlc: int = 0) -> list[BucketInfo]:
+    """Returns a bucket with its current settings, followed by each earlier state.
+
+    Args:
+        since_hlc: Leaves out the states that ended before this timestamp. They never applied
+            together with a state of the requester that began then.
+    """
     stored = bucket.configurations.get(EARLIER_ACCESS)
     if stored is None:
         return [bucket]
-    states = []
-    for earlier in ({}, *EARLIER_ACCESS_CODEC.decode(stored).states):
+    access, states = EARLIER_ACCESS_CODEC.decode(stored), []
+    ends = zip_longest(access.states, access.end_hlcs)
+    for earlier in ({}, *(each for each, end in ends if end is None or end >= since_hlc)):
         merged = {**bucket.configurations, **earlier, EARLIER_ACCESS: None}
         documents = {name: value for name, value in merged.items() if value is not None}
         states.append(msgspec.structs.replace(bucket, configurations=documents))

@@ -320,7 +320,7 @@ def _trusts_replication(
             earlier = in_earlier_states(context, snapshot, trusts)
     except AccessDenied:
         return False
-    return all(earlier) and trusts(context)
+    return all(is_trusted for is_trusted, _ in earlier) and trusts(context)
 
 
 def _bucket(

@@ -13,11 +13,11 @@ from typing_extensions import override
 
 from rucket.model.errors import AccessDenied
 from rucket.ports.index import IndexReader
-from rucket.state.grants.earlier_rows import EarlierRows, ReplacedRows
+from rucket.state.grants.earlier_rows import NOW_HLC, EarlierRows, ReplacedRows
 from rucket.state.grants.ordering import EARLIER_STATES_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable
     from contextlib import AbstractContextManager
 
     from rucket.policy.requester import Requester
@@ -38,8 +38,10 @@ class _EarlierIndex(IndexReader):
 
 def in_earlier_states(
     context: ServiceContext, snapshot: Snapshot, find: Callable[[ServiceContext], T]
-) -> list[T]:
-    """Returns the results of `find` in each earlier state, which is usually an empty list.
+) -> list[tuple[T, int]]:
+    """Returns the result of `find` in each state, with the timestamp at which that state began.
+
+    The list starts with the current state. It is empty unless a grant to an identity is pending.
 
     Raises:
         AccessDenied: So many pending grants affect the result that they cannot all be checked.
@@ -47,23 +49,32 @@ def in_earlier_states(
     if isinstance(snapshot, EarlierRows):
         return []
     replaced = context.identities.get(snapshot, "replaced-rows", ReplacedRows)
-    results: list[T] = []
-    number = replaced.count or None
-    while number is not None:
+    results: list[tuple[T, int]] = []
+    end_hlc = NOW_HLC if replaced.ends else None
+    while end_hlc is not None:
         if len(results) > 4 * EARLIER_STATES_MAX:
             raise AccessDenied(
                 "Many changes to these permissions are still waiting for replication from another "
                 "region. Try again later."
             )
-        rows = EarlierRows(snapshot, replaced, number)
+        rows = EarlierRows(snapshot, replaced, end_hlc)
         # The new context has an empty cache, so every row that matters is read.
-        results.append(find(replace(context, index=_EarlierIndex(rows))))
-        number = rows.previous
+        found = find(replace(context, index=_EarlierIndex(rows)))
+        results.append((found, rows.since_hlc))
+        end_hlc = replaced.end_before(rows.since_hlc)
     return results
 
 
-def with_earlier(requester: Requester, states: Sequence[Requester]) -> Requester:
-    """Returns a requester whose requests must also be allowed in each of the given states."""
-    current = replace(requester, earlier=()) if requester.earlier else requester
-    earlier = tuple(dict.fromkeys(each for each in states if each != current))
-    return replace(current, is_root=False, earlier=earlier) if earlier else current
+def with_earlier(requester: Requester, states: Iterable[tuple[Requester, int]]) -> Requester:
+    """Returns a requester whose requests must also be allowed in each of the given states.
+
+    Args:
+        states: The requester in each state and the start of that state, newest first.
+    """
+    current = replace(requester, earlier=(), since_hlc=0) if requester.earlier else requester
+    starts = dict(states)  # A state that recurs keeps its oldest start.
+    since_hlc = starts.pop(current, 0)
+    if not starts:
+        return current
+    earlier = tuple(replace(each, since_hlc=hlc) for each, hlc in starts.items())
+    return replace(current, is_root=False, earlier=earlier, since_hlc=since_hlc)

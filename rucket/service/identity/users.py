@@ -4,6 +4,10 @@ Users come from the configuration or from the index, where the admin API creates
 configuration takes precedence. Each user is the root of an account, which may have IAM users
 (`rucket.service.identity.iam`). Every request checks the authorization epoch, so changes take
 effect immediately in all workers.
+
+A key only proves who its user is. While a grant from another region is pending, the current key is
+therefore combined with each earlier state of its user. An application that has rotated its key
+keeps working, and the new key has no permission that the old key would have lacked.
 """
 
 from __future__ import annotations
@@ -19,13 +23,16 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
+from rucket.state.grants.earlier_rows import current_rows
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import type_count
 from rucket.state.iam.lookups import tags_of_user
 from rucket.state.rows import find_access_key, find_user, find_user_name
 from rucket.state.service_keys import ServiceKey, find_service_key
+from rucket.state.users.user_view import find_user_by_id
 
 if TYPE_CHECKING:
+    from rucket.model.records import AccessKey
     from rucket.ports.index import Snapshot
     from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
 
@@ -66,13 +73,12 @@ def find_credentials(context: ServiceContext, access_key_id: str) -> Credentials
         found = in_earlier_states(
             context, snapshot, lambda earlier: find_credentials(earlier, access_key_id)
         )
-        secret = current.secret_access_key
-        states = [each for each in found if each and each.secret_access_key == secret]
+        states = [(each, hlc) for each, hlc in found if each is not None]
         if len(states) < len(found):
             return None
-        requester = with_earlier(current.requester, [each.requester for each in states])
-        limits = (each.expires_ms for each in (current, *states) if each.expires_ms)
-        return Credentials(requester, secret, min(limits, default=0))
+        requester = with_earlier(current.requester, ((each.requester, hlc) for each, hlc in states))
+        limits = filter(None, [current.expires_ms, *(each.expires_ms for each, _ in states)])
+        return Credentials(requester, current.secret_access_key, min(limits, default=0))
 
     key = "access-key", access_key_id
     found = context.index.read(lambda snapshot: context.identities.get(snapshot, key, find))
@@ -84,10 +90,10 @@ def find_credentials(context: ServiceContext, access_key_id: str) -> Credentials
 def _stored_credentials(
     context: ServiceContext, snapshot: Snapshot, access_key_id: str
 ) -> Credentials | None:
-    access_key = find_access_key(snapshot, access_key_id)
+    access_key = find_access_key(current_rows(snapshot), access_key_id)
     if access_key is None:
         return _service_key_credentials(context, snapshot, access_key_id)
-    user = find_user(snapshot, access_key.user_name)
+    user = _owner_of(snapshot, access_key)
     if user is None or user.is_disabled:
         return None
     if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
@@ -98,10 +104,33 @@ def _stored_credentials(
     return Credentials(requester, sealer_of(context.settings.sealing_key).open(access_key))
 
 
+def _owner_of(snapshot: Snapshot, access_key: AccessKey) -> User | None:
+    """Returns the user of a current key. In an earlier state, the user may have another name."""
+    current = current_rows(snapshot)
+    user = find_user(current, access_key.user_name)
+    if user is None or current is snapshot:
+        return user
+    earlier = find_user_by_id(snapshot, user.canonical_id)
+    # A deleted user may have had the same ID.
+    return earlier if earlier and earlier.created_hlc >= access_key.user_created_hlc else None
+
+
+def _service_key(snapshot: Snapshot, access_key_id: str) -> ServiceKey | None:
+    """Returns a current service key, with the restrictions that it had in the given state."""
+    current = current_rows(snapshot)
+    key = find_service_key(current, access_key_id)
+    if key is None or current is snapshot:
+        return key
+    earlier = find_service_key(snapshot, access_key_id)
+    if earlier is None or earlier.record.instance != key.record.instance:
+        return key
+    return earlier._replace(record=key.record)
+
+
 def _service_key_credentials(
     context: ServiceContext, snapshot: Snapshot, access_key_id: str
 ) -> Credentials | None:
-    key = find_service_key(snapshot, access_key_id)
+    key = _service_key(snapshot, access_key_id)
     if key is None or key.is_disabled or not has_owner(context.settings, snapshot, key):
         return None
     requester = requester_by_id(context, snapshot, key.record.user_id)

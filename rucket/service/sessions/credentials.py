@@ -76,7 +76,7 @@ def resolve_session(
         find_earlier = partial(session_requester, claims=opened.claims)
         with context.index.snapshot() as snapshot:
             states = in_earlier_states(context, snapshot, find_earlier)
-        requester = with_earlier(requester, [each for each, _ in states])
+        requester = with_earlier(requester, ((each, hlc) for (each, _), hlc in states))
         opened.credentials = Credentials(requester, opened.secret_access_key, expires_ms=expires_ms)
     if now_ms >= opened.credentials.expires_ms:
         raise ExpiredToken

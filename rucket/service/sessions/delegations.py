@@ -95,9 +95,10 @@ def delegated_access(context: ServiceContext, delegation: Delegation) -> Access 
             states = in_earlier_states(context, snapshot, find)
     except AccessDenied:
         return None
-    if None in states:
+    existing = [(each, hlc) for each, hlc in states if each is not None]
+    if len(existing) < len(states):
         return None
-    requester = with_earlier(current, [each for each in states if each is not None])
+    requester = with_earlier(current, existing)
     now_s = str(now_ms // 1000)
     access = Access(requester, "", None, PrincipalContext(requester), owner_accounts={})
     return access.with_values(

@@ -92,7 +92,7 @@ _ENTITY_KINDS: Final = {
 ENTITY_EFFECTS: Final = {
     kind.number: effect for effect, listed in _ENTITY_KINDS.items() for kind in listed
 }
-"""The effect of each entity kind, by number. Users and access keys are credentials."""
+"""The effect of each entity kind, by number. Users and service keys are credentials."""
 
 DOCUMENT_EFFECTS: Final = {
     documents.POLICY: AccessEffect.PERMISSION,
@@ -149,6 +149,28 @@ def revokes(entity: Entity) -> bool:
             return kind.repeat_rule(value)
         case _:
             return False
+
+
+def only_replaces_key(entity: Entity, *, is_new: bool) -> bool:
+    """Returns whether an entity creates or deletes a service key, or replaces the key's secret.
+
+    Like a new access key, such a change gives the key's user no permission. Enabling a key, or
+    widening its policy or its lifetime, lifts a restriction and remains a grant.
+
+    Args:
+        is_new: Whether this region had no earlier value of the entity.
+    """
+    kind = service_keys.SERVICE_KEY_KINDS.get(entity.key.kind)
+    if kind is None:
+        return False
+    is_deleted = entity.value is None and kind is not service_keys.DISABLED_BY
+    return is_new or is_deleted or kind is service_keys.SERVICE_KEY
+
+
+def retires_record(entity: Entity) -> bool:
+    """Returns whether an entity deletes an IAM record or disables a group."""
+    is_marker = entity.key.kind in (kinds.DELETED.number, kinds.GROUP_DISABLED.number)
+    return is_marker and revokes(entity)
 
 
 def is_credential(entity: Entity) -> bool:

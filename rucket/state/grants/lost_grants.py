@@ -52,16 +52,18 @@ def has_lost_grant(snapshot: Snapshot, bucket: BucketInfo, name: str) -> bool:
 
 
 def without_replaced_changes(
-    grant: PendingGrant, lost: Collection[int], snapshot: Snapshot
+    grant: PendingGrant, lost: Collection[int], snapshot: Snapshot, *, keeps_deleted: bool
 ) -> PendingGrant:
     """Makes a grant wait for the changes that have replaced its lost changes.
 
     Args:
         lost: The timestamps of the lost changes of all pending grants.
+        keeps_deleted: Whether the changes to a deleted group or policy stay pending. The earlier
+            states of other pending grants may still use that group or policy.
     """
     if not any(each.is_lost for each in grant.awaited):
         return grant
-    current = _current_timestamps(grant, snapshot)
+    current = _current_timestamps(grant, snapshot, keeps_deleted=keeps_deleted)
     awaited = {each.hlc: each for each in grant.awaited}
     for change in grant.awaited:
         if change.is_lost and change.hlc not in current:
@@ -72,7 +74,9 @@ def without_replaced_changes(
     return msgspec.structs.replace(grant, awaited=tuple(awaited[hlc] for hlc in sorted(awaited)))
 
 
-def _current_timestamps(grant: PendingGrant, snapshot: Snapshot) -> set[int]:
+def _current_timestamps(
+    grant: PendingGrant, snapshot: Snapshot, *, keeps_deleted: bool
+) -> set[int]:
     if grant.bucket:
         return document_timestamps(bucket_state(snapshot, grant.bucket), grant.documents)
     timestamps = set()
@@ -83,9 +87,15 @@ def _current_timestamps(grant: PendingGrant, snapshot: Snapshot) -> set[int]:
             timestamps.add(access_key_changed_hlc(snapshot, row.key.decode()))
         elif row.table is Table.ENTITIES:
             entity = ENTITY.decode(value)
-            if may_grant(entity) and not _is_owner_deleted(entity, snapshot):
+            is_kept = keeps_deleted and _is_group_or_policy(entity.key.owner, snapshot)
+            if may_grant(entity) and (is_kept or not _is_owner_deleted(entity, snapshot)):
                 timestamps.add(entity.newest_hlc)
     return timestamps
+
+
+def _is_group_or_policy(record_id: str, snapshot: Snapshot) -> bool:
+    record = kinds.RECORD.get(snapshot, record_id)
+    return record is not None and record.type in (kinds.RecordType.GROUP, kinds.RecordType.POLICY)
 
 
 def _is_owner_deleted(entity: Entity, snapshot: Snapshot) -> bool:

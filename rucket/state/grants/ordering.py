@@ -7,6 +7,9 @@ merge. The new permissions are stored as usual, and the replaced permissions are
 once, and the granting part takes effect on release. A release only discards earlier permissions, so
 it cannot undo a later revocation.
 
+A new key or secret is not a grant. It authenticates a user, whose own grants stay pending
+(`rucket.service.identity.users`).
+
 A grant is released when the region that made it has delivered the object changes that preceded it.
 If no region has claimed the grant, every region must have delivered all changes up to its time,
 and the grant must not be pending in any of them. If such a region loses changes or is removed, the
@@ -26,8 +29,13 @@ from rucket.model.configurations import (
     PublicAccessBlock,
     encode_configuration,
 )
-from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.feature_versions import (
+    FURTHER_KEYS_VERSION,
+    GRANT_TIMES_VERSION,
+    RESTRICTIONS_VERSION,
+)
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
+from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
@@ -40,7 +48,7 @@ from rucket.state.commands import (
     PutBucketConfiguration,
 )
 from rucket.state.entities import ENTITY
-from rucket.state.grants.effects import ORDERED_DOCUMENTS, may_grant
+from rucket.state.grants.effects import ORDERED_DOCUMENTS, may_grant, only_replaces_key
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
     PENDING_GRANT,
@@ -79,6 +87,12 @@ _PRIVATE: Final[dict[str, bytes | None]] = {
     PUBLIC_ACCESS_BLOCK: encode_configuration(PublicAccessBlock(ignore_public_acls=True)),
 }
 _MERGES: Final = (MergeBucket, MergeVersion, MergeUser, MergeAccessKey, MergeEntities)
+
+
+class _UntimedAccess(Record, frozen=True):
+    """`EarlierAccess` in cluster version 7. Its bytes decide whether a bucket's row is written."""
+
+    states: tuple[dict[str, bytes | None], ...]
 
 
 def reports_progress(command: Command) -> bool:
@@ -126,6 +140,7 @@ def _record(command: Command, hlc: int, replaced: Replaced, transaction: Transac
 
 def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) -> PendingGrant:
     rows, timestamps = [], set()
+    keys_wait = cluster_version(snapshot) < FURTHER_KEYS_VERSION
     for (table, key), before in replaced.items():
         if table not in IDENTITY_TABLES or (after := snapshot.get(table, key)) == before:
             continue
@@ -133,9 +148,11 @@ def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) ->
         if after is None:
             continue
         if table is Table.ENTITIES:
-            if may_grant(entity := ENTITY.decode(after)):
+            entity = ENTITY.decode(after)
+            is_exempt = not keys_wait and only_replaces_key(entity, is_new=before is None)
+            if may_grant(entity) and not is_exempt:
                 timestamps.add(entity.newest_hlc)
-        elif table is Table.ACCESS_KEYS and isinstance(command, MergeAccessKey):
+        elif keys_wait and table is Table.ACCESS_KEYS and isinstance(command, MergeAccessKey):
             timestamps.add(command.changed_hlc)
     return PendingGrant(_awaiting(timestamps), rows=tuple(rows))
 
@@ -234,9 +251,19 @@ def _store(
     """Stores the updated grants, and returns the buckets whose grants have been released."""
     lost = {each.hlc for grant in updated.values() for each in grant.awaited if each.is_lost}
     progress, buckets = reported_progress(transaction) if lost else {}, set()
-    for key, each in updated.items():
-        if (grant := without_replaced_changes(each, lost, transaction)) != each:
-            grant = _with_progress(grant, progress, transaction)
+
+    def remaining(*, keeps_deleted: bool) -> dict[bytes, PendingGrant]:
+        grants = {}
+        for key, each in updated.items():
+            grant = without_replaced_changes(each, lost, transaction, keeps_deleted=keeps_deleted)
+            grants[key] = grant if grant == each else _with_progress(grant, progress, transaction)
+        return grants
+
+    grants = remaining(keeps_deleted=False)
+    has_identity_grants = any(each.awaited and each.rows for each in grants.values())
+    if lost and has_identity_grants and cluster_version(transaction) >= GRANT_TIMES_VERSION:
+        grants = remaining(keeps_deleted=True)
+    for key, grant in grants.items():
         if not grant.awaited or not (grant.documents or grant.rows):
             transaction.delete(Table.META, key)
             buckets.add(grant.bucket)
@@ -256,21 +283,38 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
             continue
         documents = dict(bucket.configurations)
         documents.pop(EARLIER_ACCESS, None)
-        if states := _earlier_states(list(pending.values())):
-            documents[EARLIER_ACCESS] = EARLIER_ACCESS_CODEC.encode(EarlierAccess(states))
+        if pending:
+            is_timed = cluster_version(transaction) >= GRANT_TIMES_VERSION
+            earlier = _earlier_access(list(pending.values()), is_timed=is_timed)
+            documents[EARLIER_ACCESS] = (
+                EARLIER_ACCESS_CODEC.encode(earlier)
+                if is_timed
+                else Codec(_UntimedAccess).encode(_UntimedAccess(earlier.states))
+            )
         if documents != bucket.configurations:
             changed = msgspec.structs.replace(bucket, configurations=documents)
             transaction.put(Table.BUCKETS, name.encode(), BUCKET.encode(changed))
 
 
-def _earlier_states(grants: list[PendingGrant]) -> tuple[dict[str, bytes | None], ...]:
-    """Returns the distinct states through which a bucket has passed, newest first."""
+def _earlier_access(grants: list[PendingGrant], *, is_timed: bool) -> EarlierAccess:
+    """Returns the distinct states through which a bucket has passed, newest first.
+
+    Args:
+        is_timed: Whether to leave out each state during which no object of the bucket changed.
+    """
     states: list[dict[str, bytes | None]] = []
     state: dict[str, bytes | None] = {}
-    for grant in reversed(grants):
+    ends: dict[int, int] = {}
+    for position, grant in reversed(list(enumerate(grants))):
         state = state | grant.documents
-        if len(states) <= EARLIER_STATES_MAX and state not in states:
-            states.append(state)
+        previous = grants[position - 1].awaited[0]
+        if is_timed and position and grant.awaited[-1].directly_follows(previous):
+            continue
+        if len(states) <= EARLIER_STATES_MAX:
+            if state not in states:
+                states.append(state)
+            number = states.index(state)
+            ends[number] = max(ends.get(number, 0), grant.awaited[-1].hlc)
     if len(states) > EARLIER_STATES_MAX:
-        return {ACL: None, POLICY: None}, state
-    return tuple(states)
+        return EarlierAccess(({ACL: None, POLICY: None}, state))
+    return EarlierAccess(tuple(states), tuple(ends.values()))

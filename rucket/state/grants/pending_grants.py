@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.grant_order import DeliveryProgress
+from rucket.model.grant_order import DeliveryProgress, PendingSummary
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.authorization_epoch import PENDING_GRANT_PREFIX
@@ -44,6 +44,11 @@ class AwaitedChange(Record, frozen=True):
     region: str = ""
     needs_hlc: Hlc = 0
     is_lost: bool = False
+
+    def directly_follows(self, earlier: AwaitedChange) -> bool:
+        """Returns whether one region made both changes, and changed no object between them."""
+        is_same_region = bool(self.region) and self.region == earlier.region
+        return is_same_region and self.needs_hlc == earlier.needs_hlc
 
 
 class RelayedGrant(Record, frozen=True):
@@ -90,6 +95,12 @@ def pending_grants(snapshot: Snapshot, limit: int = sys.maxsize) -> dict[bytes, 
     """Returns the pending grants by row key, oldest first."""
     rows = snapshot.scan(Table.META, PENDING_GRANT_PREFIX, prefix_end(PENDING_GRANT_PREFIX), limit)
     return {key: PENDING_GRANT.decode(value) for key, value in rows}
+
+
+def pending_summary(snapshot: Snapshot) -> PendingSummary:
+    """Counts the pending grants, including those whose earlier changes were lost."""
+    timestamps = [grant.awaited[0].hlc for grant in pending_grants(snapshot).values()]
+    return PendingSummary(len(timestamps), min(timestamps, default=0))
 
 
 def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:

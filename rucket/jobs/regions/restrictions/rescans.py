@@ -41,13 +41,18 @@ _ROWS_PER_PAGE: Final = 1000
 
 def changed_settings(index: IndexReader, since_hlc: int) -> Iterator[list[Change]]:
     """Yields the users, keys, entities and buckets that have changed after a timestamp."""
+    # New keys come first, so that the deletion of a rotated key does not lock its user out.
+    for key_ids in _changed_keys(index, since_hlc, is_removed=False):
+        # The receiver drops a key whose user it lacks.
+        yield [
+            change
+            for each in key_ids
+            for change in (UserChange("", access_key_id=each), AccessKeyChange(each))
+        ]
+    for key_ids in _changed_keys(index, since_hlc, is_removed=True):
+        yield [AccessKeyChange(each) for each in key_ids]
     for page in _registers(index, RegisterKind.USER):
         yield [UserChange(name) for name, register in page if register.hlc > since_hlc]
-    for page in _registers(index, RegisterKind.ACCESS_KEY):
-        key_ids = [name for name, register in page if register.hlc > since_hlc]
-        # The receiver drops a key whose user it lacks.
-        users: list[Change] = [UserChange("", access_key_id=each) for each in key_ids]
-        yield [*users, *map(AccessKeyChange, key_ids)]
     for rows in _rows(index, Table.ENTITIES):
         entities = (ENTITY.decode(value) for _, value in rows)
         keys = [entity.key for entity in entities if entity.newest_hlc > since_hlc]
@@ -64,6 +69,13 @@ def changed_settings(index: IndexReader, since_hlc: int) -> Iterator[list[Change
     # A deleted or recreated bucket may have been restricted before its deletion.
     for page in _registers(index, RegisterKind.BUCKET):
         yield [BucketChange(name) for name, register in page if register.hlc > since_hlc]
+
+
+def _changed_keys(index: IndexReader, since_hlc: int, *, is_removed: bool) -> Iterator[list[str]]:
+    for page in _registers(index, RegisterKind.ACCESS_KEY):
+        yield [
+            name for name, each in page if each.hlc > since_hlc and each.is_removed == is_removed
+        ]
 
 
 def changed_versions(index: IndexReader, since_hlc: int) -> Iterator[list[Change]]:

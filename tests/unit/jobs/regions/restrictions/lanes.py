@@ -18,6 +18,7 @@ from rucket.model.region_messages import (
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, authorize
 from rucket.service.commits import committed
+from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.grant_order import claimed_position
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.stream_notes import STREAM_PREFIX
@@ -168,3 +169,12 @@ async def connected(sites, *names, last_version=NEWEST_CLUSTER_VERSION):
     await regions[0].put("secret")
     await deliver_all(*regions)
     return regions
+
+
+async def remove(region, name):
+    del region.links[name]
+    settings = replace(
+        region.site.gateway.settings, other_regions=tuple(region.links), region_rank=0
+    )
+    region.site.gateway = replace(region.site.gateway, settings=settings)
+    await record_removal_of_peers(region.site.gateway)

@@ -120,6 +120,7 @@ async def test_many_waiting_policies_keep_the_bucket_row_small(sites):
     eu, us, link = await pair(sites)
     await eu.delete("secret")
     for number in range(EARLIER_STATES_MAX + 2):
+        await eu.put("busy")
         await eu.configure(POLICY, public("", str(number)))
         await link.run_lane(2)
     assert len(us.bucket().configurations[EARLIER_ACCESS]) < 100
@@ -460,3 +461,11 @@ async def test_a_grant_on_a_recreated_bucket_does_not_wait_for_a_third_region(si
     await eu.links["us"].deliver()
 
     assert us.allows("survivor")
+
+
+async def test_cluster_version_7_stores_earlier_states_without_their_times(sites):
+    eu, us = await connected(sites, "eu", "us", last_version=7)
+    await eu.delete("secret")
+    await eu.configure(POLICY, public(""))
+    await eu.links["us"].run_lane()
+    assert us.bucket().configurations[EARLIER_ACCESS].endswith(b"\x91\x91\x81\xa6policy\xc0")

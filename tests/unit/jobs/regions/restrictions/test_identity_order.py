@@ -66,7 +66,9 @@ async def test_a_new_policy_waits_for_earlier_object_changes(sites, version):
 
 @each_release
 @pytest.mark.parametrize("is_new", [True, False])
-async def test_a_new_or_reactivated_key_waits_for_earlier_object_changes(sites, version, is_new):
+async def test_a_new_user_or_reactivated_key_waits_for_earlier_object_changes(
+    sites, version, is_new
+):
     account = await Account().create(sites, version)
     if is_new:
         user = await account.admin.new_user("bob", listing("Users", "Groups"))
@@ -89,6 +91,7 @@ async def test_an_intermediate_revocation_applies_until_the_later_grant_is_relea
     account = await Account().create(sites)
     await account.admin.RemoveUserFromGroup(**ADA, **TEAM)
     await account.link.run_lane()
+    await account.eu.put("secret")
     await account.admin.AddUserToGroup(**ADA, **TEAM)
     await account.assert_listings({"Users"}, {"Users", "Groups"})
 

@@ -18,7 +18,6 @@ from rucket.model.delegation import Delegation
 from rucket.model.errors import RegionUnreachableError
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
-from rucket.service.geo.former_peers import record_removal_of_peers
 from rucket.service.geo.grant_order import forget_removed_regions
 from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.s3 import buckets
@@ -27,7 +26,7 @@ from rucket.state.changes import BucketChange
 from rucket.state.grants.pending_grants import pending_grants, relayed_grants
 from rucket.state.outcomes import RecentOutcomes
 from tests.unit.jobs.regions.restrictions.accounts import ADA, Account, listing
-from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public
+from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public, remove
 
 
 def take_snapshot(region):
@@ -54,15 +53,6 @@ async def publish_without_secret(eu):
     await eu.delete("secret")
     await eu.configure(POLICY, public(""))
     await eu.links["us"].run_lane()
-
-
-async def remove(region, name):
-    del region.links[name]
-    settings = replace(
-        region.site.gateway.settings, other_regions=tuple(region.links), region_rank=0
-    )
-    region.site.gateway = replace(region.site.gateway, settings=settings)
-    await record_removal_of_peers(region.site.gateway)
 
 
 def holds(region):

@@ -67,7 +67,8 @@ def status(
 ) -> None:
     """Show the replication backlog and lag from this region to each of the other regions.
 
-    Query each region separately to see its outgoing replication.
+    Query each region separately to see its outgoing replication. When the column `permissions`
+    shows `current`, your changes to users, keys and policies work in that region.
     """
     response = connect(endpoint, config).request("GET", "status", prefix=PREFIX)
     exit_if_json(response, output)
@@ -84,6 +85,7 @@ def status(
         "region": region,
         "joined": joined,
         "conflicts": str(response["conflict_count"] or ""),
+        "pending grants": str(response.get("pending_grants") or ""),
     }
     print_fields(fields)
     if response["regions"]:
@@ -96,6 +98,7 @@ def status(
             "bytes": lambda peer: f"{peer['waiting_bytes']:,}",
             "sent": lambda peer: f"{peer['sent_objects']:,}",
             "last comparison": _last_comparison,
+            "permissions": _permissions,
         }
         print_table(response["regions"], columns)
     for region in response["regions"]:
@@ -103,6 +106,14 @@ def status(
             typer.echo(f"\n{region['name']}: {one_line(region['reason'])}")
         elif reason := region.get("comparison", {}).get("reason"):
             typer.echo(f"\ncomparison with {region['name']}: {one_line(reason)}")
+
+
+def _permissions(peer: dict[str, Any]) -> str:
+    permissions = peer.get("permissions", {})  # Earlier releases do not report permissions.
+    state, time_ms = permissions.get("state", "unknown"), permissions.get("effective_before_ms")
+    if state in ("sending", "pending") and time_ms:
+        return f"{state} (current until {format_time(time_ms)})"
+    return str(state)
 
 
 def _last_comparison(peer: dict[str, Any]) -> str:

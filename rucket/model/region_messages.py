@@ -25,7 +25,7 @@ import msgspec
 
 from rucket.model.crc32c import crc32c
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
-from rucket.model.grant_order import GrantOrder, PendingChanges  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.grant_order import GrantOrder, PendingChanges, PendingSummary  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     BucketState,
@@ -291,11 +291,14 @@ class BatchResponse(Record, frozen=True):
         ahead_ms: how far the newest timestamp is ahead of the receiver's clock.
         barrier_hlc: the log timestamp of a `BARRIER` that was sent alone. This is 0 for other
             batches, and if the receiver's release does not report it.
+        pending_grants: the receiver's pending grants after a batch from the restriction lane. This
+            is None for other batches, and if the receiver's release does not report it.
     """
 
     results: tuple[Result, ...]
     ahead_ms: int = 0
     barrier_hlc: Hlc = 0
+    pending_grants: PendingSummary | None = None
 
 
 class UploadRequest(Record, frozen=True):

@@ -40,6 +40,7 @@ from rucket.state.grants.effects import (
     revokes,
     revokes_user,
 )
+from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting
 from rucket.state.object_versions import find_version, name_of
@@ -79,7 +80,8 @@ async def receive_early_changes(
     response = await merge(msgspec.structs.replace(selected, order=None))
     results = dict(zip(sources, response.results, strict=True))
     ordered = (results.get(index, Result.TAKEN) for index in range(len(batch.changes)))
-    return BatchResponse(tuple(ordered), response.ahead_ms)
+    summary = context.index.read(pending_summary) if batch.order.read_hlc else None
+    return BatchResponse(tuple(ordered), response.ahead_ms, pending_grants=summary)
 
 
 def _mergeable_part(snapshot: Snapshot, state: BucketState) -> BucketState | None:

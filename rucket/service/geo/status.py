@@ -14,6 +14,7 @@ from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import COUNTED_MAX, PendingBacklog, pending_backlog
+from rucket.service.geo.permission_status import PermissionsView, view_permissions
 from rucket.service.geo.stream_notes import (
     FULL_SYNC_KEY,
     STATE_KEY,
@@ -24,6 +25,7 @@ from rucket.service.geo.stream_notes import (
 )
 from rucket.state.changes import changes_of
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
+from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
@@ -55,6 +57,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
         pending_versions: The number of versions that could not be delivered and are being retried.
             The lag and the waiting changes include these versions.
         comparison: The last comparison with the region.
+        permissions: Whether the changes to identities and bucket settings work in the region.
     """
 
     name: str
@@ -67,6 +70,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     clock_ahead_ms: int
     pending_versions: int = 0
     comparison: PeerComparison | None = None
+    permissions: PermissionsView | None = None
 
 
 class GeoView(msgspec.Struct, frozen=True):
@@ -74,12 +78,14 @@ class GeoView(msgspec.Struct, frozen=True):
 
     Attributes:
         conflict_count: The number of versions that lost to a concurrent write in another region.
+        pending_grants: The number of grants from other regions that do not work here yet.
     """
 
     region: str
     is_joined: bool
     conflict_count: int
     regions: tuple[OtherRegionView, ...]
+    pending_grants: int = 0
 
 
 async def view_regions(context: GatewayContext) -> GeoView:
@@ -109,6 +115,8 @@ class _IndexState(NamedTuple):
     conflict_count: int
     streams: dict[str, tuple[StreamPosition | None, StreamState, int, PendingBacklog]]
     comparisons: dict[str, PeerComparison]
+    permissions: dict[str, PermissionsView]
+    pending_grants: int
 
 
 def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
@@ -128,7 +136,13 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
     applied, _ = applied_position(snapshot)
     return _IndexState(
-        applied, bool(joined_region_name(snapshot)), len(conflicts), streams, comparisons
+        applied,
+        bool(joined_region_name(snapshot)),
+        len(conflicts),
+        streams,
+        comparisons,
+        {name: view_permissions(snapshot, name) for name in settings.other_regions},
+        pending_summary(snapshot).count,
     )
 
 
@@ -163,10 +177,15 @@ def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader)
                 state.ahead_ms,
                 pending_versions=pending.version_count,
                 comparison=index_state.comparisons[name],
+                permissions=index_state.permissions[name],
             )
         )
     return GeoView(
-        context.settings.region, index_state.is_joined, index_state.conflict_count, tuple(regions)
+        context.settings.region,
+        index_state.is_joined,
+        index_state.conflict_count,
+        tuple(regions),
+        index_state.pending_grants,
     )
 
 

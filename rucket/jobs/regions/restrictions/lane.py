@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.jobs.regions.restrictions.outbox import LaneProgress, Outbox
+from rucket.jobs.regions.restrictions.outbox import Outbox
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
-from rucket.model.feature_versions import RESTRICTIONS_VERSION
+from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.region_messages import PROTOCOL_VERSION, Result
 from rucket.ports.jobs import JobName
@@ -31,6 +31,8 @@ from rucket.service.geo.grant_order import (
     forget_removed_regions,
     grants_waiting_for,
 )
+from rucket.service.geo.lane_progress import PROGRESS_KEY, LaneProgress
+from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.changes import BucketChange, EntityChange, VersionChange
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import StreamNote
@@ -44,14 +46,12 @@ if TYPE_CHECKING:
 
     from rucket.jobs.regions.ports import StreamPorts
     from rucket.jobs.regions.restrictions.outbox import Origin
-    from rucket.model.grant_order import DeliveryProgress, GrantOrder
+    from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingSummary
     from rucket.model.holds import Hold
     from rucket.model.records import StreamPosition
     from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
-
-PROGRESS_KEY: Final = b"restrictions"
 
 _CHANGES_PER_MESSAGE: Final = 200
 _POLL_S: Final = 0.05
@@ -85,7 +85,8 @@ class RestrictionLane:
         self.stream_progress: Callable[[], DeliveryProgress | None] = lambda: None
         self._outbox: Outbox | None = None
         self._saved: LaneProgress | None = None
-        self._peer_version = 0
+        self._peer_version = self._epoch_hlc = 0
+        self._peer_grants: PendingSummary | None = None
         self._reported: GrantOrder | None = None
         self._lost: StreamPosition | None = None
         self._started_hlc = ports.gateway.clock.wall_ms() << LOGICAL_BITS
@@ -174,6 +175,7 @@ class RestrictionLane:
         note = stream_note(snapshot, ports.stream, PROGRESS_KEY)
         progress = LaneProgress(position, position.hlc)
         self._saved = LaneProgress.decode(note) if note else progress
+        self._peer_grants = self._saved.peer_grants
         return Outbox(ports.index, ports.log, self._saved)
 
     def _read(
@@ -185,7 +187,7 @@ class RestrictionLane:
         with self._ports.index.snapshot() as snapshot:
             report = delivery_report(snapshot, self._ports.stream, recent)
             sync = catching_up_sync(snapshot, self._ports.stream)
-            version = cluster_version(snapshot)
+            version, self._epoch_hlc = cluster_version(snapshot), authorization_epoch(snapshot)
             if self._now_s() - self._listed_at_s >= _LIST_INTERVAL_S:
                 self._holds = grants_waiting_for(snapshot, self._ports.other.name)
                 self._listed_at_s = self._now_s()
@@ -224,6 +226,8 @@ class RestrictionLane:
         batch = _ordered(sent.batch, queued, order, orders_grants=orders_grants)
         if orders_grants or batch.changes:
             response = await ports.tasks.run_blocking(ports.other.send_changes, batch)
+            if local_version >= PERMISSION_STATUS_VERSION:
+                self._peer_grants = response.pending_grants
             if known := [each.hlc for each in (claimed, self._lost) if each and orders_grants]:
                 outbox.claimed_hlc, self._lost = max(outbox.claimed_hlc, *known), None
             if Result.AHEAD in response.results:
@@ -270,12 +274,22 @@ class RestrictionLane:
         self._peer_version, self._handshake_at_s = found.cluster_version, self._now_s()
 
     async def _save(self, outbox: Outbox, report: GrantOrder) -> None:
-        if outbox.has_moved and outbox.is_empty and self._now_s() - self._saved_at_s >= _REFRESH_S:
-            await self._store(outbox.progress(report.progress.complete_hlc()))
+        age_s = self._now_s() - self._saved_at_s
+        is_due = outbox.has_moved and age_s >= _REFRESH_S
+        if outbox.is_empty and (is_due or (age_s >= _REPORT_S and self._has_new_status(outbox))):
+            progress = outbox.progress(report.progress.complete_hlc())
+            await self._store(msgspec.structs.replace(progress, peer_grants=self._peer_grants))
             outbox.has_moved, self._saved_at_s = False, self._now_s()
         elif self._saved is not None and self._saved.claimed_hlc < outbox.claimed_hlc:
             # After a restart, the log may be too short to show that the claim was this region's.
             await self._store(msgspec.structs.replace(self._saved, claimed_hlc=outbox.claimed_hlc))
+
+    def _has_new_status(self, outbox: Outbox) -> bool:
+        """Returns whether storing the progress would change what ``geo status`` shows."""
+        if self._saved is None or self._peer_grants is None:
+            return False
+        has_sent = self._saved.position.hlc < self._epoch_hlc <= outbox.position.hlc
+        return has_sent or self._peer_grants != self._saved.peer_grants
 
     async def _store(self, progress: LaneProgress) -> None:
         await self._ports.commit_notes(StreamNote(PROGRESS_KEY, msgspec.msgpack.encode(progress)))

@@ -5,12 +5,11 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
-
 from rucket.jobs.regions.changes import read_changes
 from rucket.jobs.regions.restrictions.rescans import changed_settings, changed_versions
 from rucket.model.errors import CorruptionError, LogPositionLostError
-from rucket.model.records import UNDECODABLE, Hlc, Record, StreamPosition
+from rucket.model.records import StreamPosition
+from rucket.service.geo.lane_progress import LaneProgress
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange
 from rucket.state.rows import applied_position
 
@@ -27,35 +26,6 @@ LAG_RECORDS_MAX: Final = 20_000
 
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
 _BUCKETS_MAX: Final = 1000
-
-
-class LaneProgress(Record, frozen=True):
-    """The durable state of a lane.
-
-    Attributes:
-        position: All permission changes up to this position have been sent.
-        last_changes: For recently changed buckets, the timestamp of the last object change.
-        floor_hlc: No other bucket has a later object change.
-        claimed_hlc: The other region knows that the log has no gap up to this timestamp, or has
-            been notified of the gap.
-    """
-
-    position: StreamPosition
-    floor_hlc: Hlc
-    last_changes: dict[str, Hlc] = msgspec.field(default_factory=dict)
-    claimed_hlc: Hlc = 0
-
-    @classmethod
-    def decode(cls, encoded: bytes) -> LaneProgress:
-        """Decodes a stream note.
-
-        Raises:
-            CorruptionError: The note is invalid.
-        """
-        try:
-            return msgspec.msgpack.decode(encoded, type=cls)
-        except UNDECODABLE as error:
-            raise CorruptionError("the progress of a region's restrictions", str(error)) from error
 
 
 class Origin(NamedTuple):

@@ -18,8 +18,9 @@ from rucket.service.geo import key_histories, old_state, outgoing, send_order, s
 from rucket.service.geo.catch_up import CatchUp, Confirmation
 from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.identity import user_administration
+from rucket.service.identity import user_administration, users
 from rucket.state.commands import MergeBucket
+from rucket.state.grants import ordering
 from rucket.state.master_keys import KeyState
 from rucket.wire.internode import region_server
 from tests.simulation.cluster.claims import FalseClaimError
@@ -28,6 +29,7 @@ from tests.simulation.product.access import RevocationUndoneError
 from tests.simulation.product.deployment import StuckError
 from tests.simulation.product.liveness import ExpirationStalledError, SpaceNotReturnedError
 from tests.simulation.product.model import BucketRevivedError, ResurrectionError, VersionLostError
+from tests.simulation.product.rotation import LockedOutError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -125,6 +127,11 @@ def _keep_deleted_keys(patch):
     patch(user_administration, "delete_access_key", _do_nothing)
 
 
+def _keep_new_keys_pending(patch):
+    patch(ordering, "FURTHER_KEYS_VERSION", math.inf)
+    patch(users, "current_rows", lambda snapshot: snapshot)
+
+
 def _never_confirm_after_an_outage(patch):
     def request_confirmations(peers):
         peers.unaware_of = lambda _: sorted(peers.nodes)
@@ -159,6 +166,7 @@ PLANTED_BUGS = {
     "backup_from_before_a_recovery": _EXPIRED_LIVE_VERSION,
     "other_region_is_full": PlantedBug(_never_collect_garbage, SpaceNotReturnedError, "keeps"),
     "old_snapshot_returns": PlantedBug(_keep_deleted_keys, RevocationUndoneError, "delete-key"),
+    "key_rotation_before_a_failover": PlantedBug(_keep_new_keys_pending, LockedOutError, "refuses"),
     "expiration_after_a_database_restart": PlantedBug(
         _never_confirm_after_an_outage, ExpirationStalledError, "does not expire"
     ),

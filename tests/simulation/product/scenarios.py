@@ -541,6 +541,22 @@ async def revocations_behind_a_backlog(deployment, workload):
     assert other.contents.versions != home.contents.versions
 
 
+@_scenario((1, 1, 1), Feature.IAM)
+async def key_rotation_before_a_failover(deployment, workload):
+    home, *others = deployment.regions.values()
+    application = workload.application
+    assert [await application.probe(each) for each in others] == [0, 0]
+    deployment.ways.uplink_bytes_per_s[home.name] = 15_000
+    await _fill(workload, home, PLAIN, 10, 20_000)
+    assert await application.rotate()
+    await deployment.sleep(3)
+    assert all(each.contents.versions != home.contents.versions for each in others)
+    assert [await application.probe(each) for each in others] == [1, 1]
+    await procedures.lose_region(deployment, home)
+    await until_converged(deployment)
+    assert [await application.probe(each) for each in others] == [1, 1]
+
+
 @_scenario((1, 1), Feature.MOVES, Feature.GLOBAL_WRITES)
 async def move_out_of_a_global_bucket(deployment, workload):
     await move_over_a_slow_link(deployment, workload)

@@ -20,6 +20,7 @@ _QUICK_SCENARIOS = (
     "comparison_after_a_device_loss",
     "old_snapshot_returns",
     "snapshot_from_before_a_recovery",
+    "key_rotation_before_a_failover",
     "move_before_a_restored_region_rejoins",
     "expiration_after_a_database_restart",
     "database_failover_during_replication",

@@ -22,6 +22,7 @@ from tests.simulation.product.plan import (
     VERSIONED,
     Feature,
 )
+from tests.simulation.product.rotation import RotatingApplication
 from tests.simulation.s3_client import WRITE_ID_HEADER
 
 SLOW_SIZE_BYTES = 300_000
@@ -100,6 +101,7 @@ class Workload:
             self._buckets.append(ARCHIVE)
         self.locks = LockClient(deployment, self)
         self.access = AccessClient(deployment)
+        self.application = RotatingApplication(deployment)
 
     async def create_buckets(self, region):
         """Creates and configures the buckets. The region becomes their home region."""
@@ -110,6 +112,7 @@ class Workload:
                 await self._create_bucket(region, bucket)
         if Feature.IAM in self._features:
             await self.access.create_users(region)
+            await self.application.create(region)
         if Feature.BUCKET_REPLICATION in self._features:
             await region.require("PUT", f"/{VERSIONED}?replication=", _REPLICATION)
         if Feature.NOTIFICATIONS in self._features:
@@ -226,7 +229,7 @@ class Workload:
         if Feature.OBJECT_LOCK in self._features:
             clients += [[self.locks.act]] * 2
         if Feature.IAM in self._features:
-            clients.append([self.access.act])
+            clients += [[self.access.act], [self.application.act]]
         return [self._repeat(each, duration_s, region) for each in clients]
 
     async def _repeat(self, actions, duration_s, only_region):

@@ -18,8 +18,8 @@ from rucket.model.configurations import (
     OBJECT_LOCK,
 )
 from rucket.model.feature_versions import RECREATION_VERSION
+from rucket.state.access_effects import revokes_document
 from rucket.state.cluster_version import cluster_version
-from rucket.state.grants.effects import revokes_document
 from rucket.state.last_access_settings import ACCESS_DOCUMENTS, is_carried_over
 from rucket.state.registers import RegisterKind, find_register, put_register
 

@@ -32,14 +32,14 @@ from rucket.policy.access_control_list import (
 from rucket.policy.actions import FULL_CONTROL
 from rucket.service.geo.ended_acls import with_acl_of
 from rucket.service.geo.grant_order import record_progress
-from rucket.state.causality import change_timestamps
-from rucket.state.grants.effects import (
+from rucket.state.access_effects import (
     is_credential,
     may_attribute_overtake,
     may_document_overtake,
     revokes,
     revokes_user,
 )
+from rucket.state.causality import change_timestamps
 from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting

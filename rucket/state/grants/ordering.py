@@ -37,6 +37,7 @@ from rucket.model.feature_versions import (
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
 from rucket.model.records import Record
 from rucket.ports.index import Table
+from rucket.state.access_effects import ORDERED_DOCUMENTS, may_grant, only_replaces_key
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,
@@ -48,7 +49,6 @@ from rucket.state.commands import (
     PutBucketConfiguration,
 )
 from rucket.state.entities import ENTITY
-from rucket.state.grants.effects import ORDERED_DOCUMENTS, may_grant, only_replaces_key
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
     PENDING_GRANT,

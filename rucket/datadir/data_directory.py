@@ -12,6 +12,7 @@
     wal-replaced/        old segments that a repair has moved aside
     consensus/           the node's Raft log and vote
     consensus.json       the last known state of the other nodes' Raft logs
+    awaited-nodes.json   the nodes that must return after a cancelled move into a database
     consensus-damaged-*/ corrupt or incomplete Raft logs
     damaged-*/           corrupt metadata that was set aside and replaced
     seed/                a snapshot from another node that is about to be installed

@@ -109,7 +109,7 @@ CHECKPOINTS: Final = Layout(r"[0-9]{20}\.ckpt")
 UNFINISHED_CHECKPOINTS: Final = Layout(rf"{CHECKPOINTS.files}\.new")
 CHECKPOINT_DIRECTORY: Final = Layout(rf"{CHECKPOINTS.files}(?:\.new|\.damaged)?")
 METADATA: Final = Layout(
-    _replaceable(r"consensus\.json"),
+    _replaceable(r"(?:consensus|awaited-nodes)\.json"),
     {
         "wal|consensus": LOG,
         "index": INDEX,
@@ -146,7 +146,7 @@ _RUN: Final = Layout(
     {"leases": WATERMARKS, "devices": DEVICE_FLAGS, "metrics": METRICS, "backup": BACKUP_SCRATCH},
 )
 DATA_DIRECTORY: Final = Layout(
-    _replaceable(r"LOCK|reserve|(?:rucket|devices|database|consensus)\.json"),
+    _replaceable(r"LOCK|reserve|(?:rucket|devices|database|consensus|awaited-nodes)\.json"),
     {
         **METADATA.directories,
         f"wal-repaired|consensus-(?:damaged|left)-{_hex(8)}": LOG,

@@ -268,6 +268,57 @@ def test_an_unfinished_move_is_cancelled_without_its_tables(postgres, user, tmp_
     configure(cluster, {})
     with running(cluster):
         check(cluster, "first")
+    assert not list(tmp_path.rglob("awaited-nodes.json"))
+
+
+@pytest.mark.slow
+def test_a_cancellation_that_one_node_refuses_never_serves_the_old_metadata(
+    postgres, user, tmp_path
+):
+    cluster = Cluster(tmp_path)
+    *cancelled, witness = cluster.servers.values()
+    with running(cluster) as s3:
+        write(s3, "first")
+    configure(cluster, postgres.settings(user))
+    for name in NAMES * 2:
+        run(cluster, name, "database", "move-in", "--yes")
+    # Only a larger cluster can write to the database without a majority of its voters. Here, two
+    # nodes get back the directories that they had before they started.
+    for server in cancelled:
+        shutil.rmtree(server.data_dir / "run")
+        shutil.copytree(server.data_dir, server.directory / "unstarted")
+    with running(cluster) as s3:
+        s3.create_bucket(Bucket="later")
+    for server in cancelled:
+        shutil.rmtree(server.data_dir)
+        (server.directory / "unstarted").rename(server.data_dir)
+    configure(cluster, postgres.settings(postgres.new_user()))
+
+    for name in NAMES[:2]:
+        assert "cancelled" in run(cluster, name, "database", "move-out", "--yes")
+    refused = run_rucket("database", "move-out", "--yes", "-c", str(witness.config_path))
+    assert "has used a database before" in refused.stderr
+    configure(cluster, {})
+
+    with ExitStack() as stack:
+        for server in cancelled:
+            server.spawn()
+            stack.callback(server.kill)
+        for name in NAMES[:2]:
+            wait_until(
+                lambda name=name: "own metadata: three." in cluster.view(name)["trouble"],
+                f"{name} waits for the node that refused",
+                retry_on=(AssertionError,),
+            )
+        with pytest.raises(ClientError, match="ServiceUnavailable"):
+            cluster.client("one").list_buckets()
+
+    configure(cluster, postgres.settings(user))
+    for name in NAMES[:2]:
+        assert "uses the database again" in run(cluster, name, "database", "move-in", "--yes")
+    with running(cluster) as s3:
+        check(cluster, "first")
+        s3.head_bucket(Bucket="later")
 
 
 @pytest.mark.slow

@@ -18,6 +18,7 @@ import posixpath
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.cluster.log.awaited_nodes import AwaitedNodes
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.store.small_documents import DocumentFormat, read_small_file
 
@@ -133,6 +134,7 @@ def forget_cluster(disk: Disk, raft_log_directory: str) -> None:
     Raises:
         DeviceError: The file cannot be removed.
     """
+    AwaitedNodes(disk, raft_log_directory).remove()
     path = _state_path(raft_log_directory)
     with suppress(FileNotFoundError):
         disk.remove(path)

@@ -50,6 +50,7 @@ from rucket.cluster.consensus.messages import (
 )
 from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.raft_node import RaftNode
+from rucket.cluster.log.awaited_nodes import AwaitedNodes
 from rucket.cluster.log.bootstrap import choose_bootstrap_node
 from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpHost
 from rucket.cluster.log.clock_comparison import REQUEST_INTERVAL_S, ClusterClock
@@ -113,7 +114,7 @@ _logger = logging.getLogger(__name__)
 class State(enum.StrEnum):
     """The role of a node in its cluster."""
 
-    FOUNDING = "has never belonged to a cluster, and is joining or bootstrapping one"
+    FOUNDING = "is joining or bootstrapping a cluster, or is waiting for other nodes to return"
     JOINING = "is catching up, and is waiting for the leader to assign its role"
     LEARNER = "does not vote, and applies committed commands"
     FOLLOWER = "votes, and appends the leader's entries to its log"
@@ -187,6 +188,9 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             ports.clock,
         )
         self._consensus_state = self._storage.consensus_state
+        self._awaited_file = AwaitedNodes(ports.disk, ports.raft_log_directory)
+        self._awaited: frozenset[str] | None = None  # None unless this node must stay out of Raft.
+        self._committed_at_open: int | None = None  # None if the node has never joined a cluster.
         self._has_new_record_numbers = False
         # A record that the local Raft log lacks, and the peer that has seen the record.
         self._known_record: tuple[int, str] = (0, "")
@@ -212,6 +216,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._refuse: RefusePayloads | None = None
         self._leader_contact_s = ports.clock.monotonic_s()
         self._has_seen_leader = False
+        self._has_leader_message = False  # Whether a leader sent a message before this node joined.
         self._catch_up = CatchUp(
             self,
             self._commands,
@@ -271,13 +276,16 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._storage.open(self._commands.last)
         raft_log, last = self._raft_log, self._commands.last
         self._name = f"{self._node}/{raft_log.incarnation}"
+        self._awaited = self._awaited_file.load()
         if not raft_log.members_at(raft_log.first_index):
             return  # This node has never belonged to a cluster.
         committed = raft_log.commit_index
         if raft_log.is_bootstrapped and (applied > last or not raft_log.is_behind_wal):
             committed = max(committed, raft_log.index_containing(max(last, applied)) or 0)
         self._commands.catch_up(raft_log, committed)
-        self._join(committed)
+        self._committed_at_open = committed
+        if self._awaited is None:
+            self._join(committed)
 
     def _join(self, applied: int) -> None:
         clock_s, random = self._clock.monotonic_s, self._random
@@ -580,7 +588,11 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     def _receive(self, name: str, term: int, message: Message) -> None:
         member = self._member
-        if member is None or name in self._divergence.excluded:
+        if name in self._divergence.excluded:
+            return
+        if member is None:
+            if isinstance(message, AppendEntries | Behind | LearnerHeartbeat):
+                self._has_leader_message = True
             return
         if isinstance(message, DurableStateMessage):
             self._record_position(name, message.record_number)
@@ -656,7 +668,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._expire_proposals()
         member = self._member
         if member is None:
-            await self._join_or_bootstrap()
+            await (self._join_or_bootstrap() if self._awaited is None else self._await_nodes())
             return
         if (reached := await self._catch_up.step()) is not None:
             await self._resume_from(member, reached)
@@ -920,6 +932,21 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._links.send_handshakes()
 
     # --- Bootstrap
+    async def _await_nodes(self) -> None:
+        """Resumes Raft once the metadata is known to be current (`AwaitedNodes`)."""
+        assert self._awaited is not None, "this node must be waiting"
+        peers = self._awaited.union(self._nodes) - {self._node}
+        self._problem = self._awaited_file.problem(peers, self._handshakes)
+        # A leader shows that a majority has stopped waiting. An outdated node depends on this,
+        # because it may still list nodes that have been removed.
+        if self._problem and not self._has_leader_message:
+            return
+        await self._tasks.run_blocking(self._awaited_file.remove)
+        self._awaited, self._problem = None, ""
+        if self._committed_at_open is not None:
+            self._join(self._committed_at_open)
+        self._wake()
+
     async def _join_or_bootstrap(self) -> None:
         """Joins an existing cluster, or bootstraps a cluster once all nodes are reachable."""
         now_s = self._clock.monotonic_s()

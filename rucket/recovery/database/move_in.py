@@ -10,21 +10,25 @@ Every step can be repeated. Until a writer has used the database, `move_out` und
 
 from __future__ import annotations
 
+import posixpath
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.cluster.log.awaited_nodes import AWAITED_NODES_FILE
 from rucket.database.batches import encode_batch
 from rucket.database.binding import CANCEL_ADVICE, ID_SIZE_BYTES, require_owner, write_binding
 from rucket.database.history import require_active
 from rucket.datadir.cluster_membership import is_cluster_node
+from rucket.model import layout
 from rucket.model.errors import ConfigurationError
 from rucket.ports.database import KeyRange, Status
 from rucket.recovery.database import contents
 from rucket.recovery.database.embedded_metadata import EmbeddedMetadata, NodeReport
 from rucket.recovery.database.stopped_node import DatabaseChangedError, move_metadata
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
     from rucket.ports.database import Database, Head, Mark
@@ -42,6 +46,8 @@ def move_in(node: StoppedNode, *, is_confirmed: bool) -> str:
         OperatingError: The move was interrupted, and can be repeated.
     """
     bound, head = node.read_state()
+    if head is not None and _has_cancelled_in_error(node, head):
+        return _return_to_database(node, head, is_confirmed=is_confirmed)
     if bound and head and not (_is_loading(head) and _start_of(head) == bound):
         if not (bound.term or head.mark.term) and bound.cluster_id != head.mark.cluster_id:
             raise ConfigurationError(
@@ -73,6 +79,28 @@ def move_in(node: StoppedNode, *, is_confirmed: bool) -> str:
             )
         count = _copy(node, metadata, head)
     return f"Copied and verified {count:,} rows. The move is finished. Start the nodes."
+
+
+def _has_cancelled_in_error(node: StoppedNode, head: Head) -> bool:
+    """Returns whether the node cancelled the move into a database that other nodes have used.
+
+    While the node awaits the other nodes, it has not changed its metadata.
+    """
+    directory = node.directory
+    archive_name = posixpath.basename(node.embedded_archive(head.mark).root)
+    names = list_directory_or_empty(directory.disk, directory.root, layout.DATA_DIRECTORY)
+    return bool(head.mark.term) and archive_name in names and AWAITED_NODES_FILE in names
+
+
+def _return_to_database(node: StoppedNode, head: Head, *, is_confirmed: bool) -> str:
+    require_active(head, head.mark.cluster_id)
+    if not is_confirmed:
+        return f"Node {node.name} would undo its cancellation, and use the database again."
+    unused = head.mark._replace(term=0, term_id=b"", position=0)
+    write_binding(node.directory.disk, node.directory.database_binding, unused)
+    # The list of awaited nodes is moved last, so an interrupted command can be repeated.
+    move_metadata(node.directory, node.embedded_archive(head.mark))
+    return f"Node {node.name} uses the database again. Start the node."
 
 
 def _is_loading(head: Head) -> bool:

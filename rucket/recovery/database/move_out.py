@@ -15,6 +15,7 @@ from contextlib import closing
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.log.awaited_nodes import AwaitedNodes
 from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.database.binding import ID_SIZE_BYTES, read_binding
 from rucket.database.completeness import require_complete
@@ -23,13 +24,14 @@ from rucket.database.local_copy import local_mark
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
 from rucket.model import layout
 from rucket.model.errors import ConfigurationError
+from rucket.model.records import NodeState
 from rucket.ports.database import DatabaseUnavailableError, Status
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.recovery.database import contents
 from rucket.recovery.database.stopped_node import DatabaseChangedError, metadata_in, move_metadata
 from rucket.state.commands import ForgetCluster, encode_command
-from rucket.state.rows import applied_position
+from rucket.state.rows import applied_position, cluster_nodes
 from rucket.store.checkpoints.files import verify_checkpoint, write_checkpoint
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.wal.reader import read_entries
@@ -63,14 +65,15 @@ def move_out(node: StoppedNode, *, is_confirmed: bool) -> str:
             return (
                 "The database at database.url lacks the tables of this node's move. Node "
                 f"{node.name} would return to the metadata that it had before the move. If the "
-                "cluster has ever run with a database, correct the URL instead. Run this command "
-                "without --yes on every node first, and continue only if no node refuses."
+                "cluster has ever run with a database, correct the URL instead."
             )
         _restore_archive(node, abandoned)
+        AwaitedNodes(node.directory.disk, node.directory.raft_log).save(_known_nodes(node))
         node.unbind()
         return (
-            f"The move into the database is cancelled on node {node.name}. {_NEXT_STEP} If any "
-            "node refuses, do not start this node, because its metadata lacks later writes."
+            f"The move into the database is cancelled on node {node.name}. {_NEXT_STEP} This node "
+            "will serve no requests until every node has started, because only then is it certain "
+            "that no node has written to the database."
         )
     bound, head = node.read_state()
     if bound is None or head is None:
@@ -105,10 +108,7 @@ def _abandoned_move(node: StoppedNode) -> Mark | None:
     """Returns the binding if it belongs to a move whose tables are gone and unused by this node.
 
     A node that has run with the database has recorded a term, and refuses the cancellation. The
-    other nodes cannot know that. A writer needs only a majority of the nodes in service, which may
-    exclude a majority of the former voters, such as three of the five voters among twelve nodes.
-    Those voters could form a Raft cluster with outdated metadata, so the messages tell the operator
-    to check every node.
+    other nodes cannot know that, so they wait for every node at their next start (`AwaitedNodes`).
     """
     bound = read_binding(node.directory.disk, node.directory.database_binding)
     if bound is None or bound.term or not _has_embedded_log(node, bound):
@@ -127,6 +127,14 @@ def _abandoned_move(node: StoppedNode) -> Mark | None:
         ) from error
     is_gone = head is None or not (head.mark.term or head.mark.cluster_id == bound.cluster_id)
     return bound if is_gone else None
+
+
+def _known_nodes(node: StoppedNode) -> list[str]:
+    """Returns the nodes in the restored index, because the settings may list only some nodes."""
+    if "index" not in metadata_in(node.directory):
+        return []
+    with closing(node.open_index(node.directory.index)) as index:
+        return [each.name for each in index.read(cluster_nodes) if each.state != NodeState.GONE]
 
 
 def _has_embedded_log(node: StoppedNode, mark: Mark) -> bool:

@@ -6,6 +6,7 @@ import posixpath
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.log.awaited_nodes import AWAITED_NODES_FILE
 from rucket.database.binding import CANCEL_ADVICE, read_binding, require_owner
 from rucket.datadir.data_directory import DataDirectory
 from rucket.model import layout
@@ -22,7 +23,15 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.recovery.report import Progress
 
-_METADATA: Final = ("index", "checkpoints", "seed", "wal", "consensus", "consensus.json")
+_METADATA: Final = (
+    "index",
+    "checkpoints",
+    "seed",
+    "wal",
+    "consensus",
+    "consensus.json",
+    AWAITED_NODES_FILE,
+)
 
 
 class DatabaseChangedError(OperatingError):

@@ -4,11 +4,15 @@ from contextlib import closing
 
 import pytest
 
+from rucket.cluster.log.awaited_nodes import AwaitedNodes
 from rucket.database.binding import read_binding, write_binding
 from rucket.database.local_copy import LocalCopy
 from rucket.model.errors import OperatingError
+from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.database import Status
+from rucket.ports.index import Table
 from rucket.recovery.database.move_out import move_out
+from rucket.state.rows import REGION_NODE
 from rucket.store.wal.repair import create_empty_log
 from rucket.store.wal.segment_files import segment_names
 from tests.simulator.database import MemoryDatabase
@@ -67,9 +71,22 @@ def test_a_node_that_has_used_the_database_keeps_its_old_metadata_archived(node,
     assert not segment_names(node.directory.disk, node.directory.log)
 
 
-def test_a_cancellation_without_tables_requires_every_node_to_agree(node):
+def test_a_node_that_cancels_without_tables_waits_for_the_nodes_in_its_index(node):
     """Three of five voters form a Raft quorum, even if the other nodes used the database."""
-    _prepare_and_drop_tables(node, term=0)
+    archive = node.embedded_archive(_prepare_and_drop_tables(node, term=0))
+    archive.disk.make_directory(f"{archive.root}/index")
+    with closing(node.open_index(archive.index)) as index, index.transaction() as rows:
+        for name, state in (
+            ("one", NodeState.MEMBER),
+            ("two", NodeState.MEMBER),
+            ("x", NodeState.GONE),
+        ):
+            rows.put(
+                Table.REGION_NODES,
+                name.encode(),
+                REGION_NODE.encode(ClusterNode(name, "", state=state)),
+            )
 
-    assert "without --yes on every node" in move_out(node, is_confirmed=False)
-    assert "If any node refuses, do not start" in move_out(node, is_confirmed=True)
+    assert "until every node has started" in move_out(node, is_confirmed=True)
+
+    assert AwaitedNodes(node.directory.disk, node.directory.raft_log).load() == {"one", "two"}

@@ -272,6 +272,19 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "A rebuilt node reports lost events before its first scrape"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_events_lost_records_total{region="eu", node="a"}', values: "_x19 7x80"}
+      - {series: 'rucket_events_last_loss_timestamp_seconds{region="eu", node="a"}', values: "_x19 1130x80"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RucketEventsLost"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples: []
   - name: "Buckets approach their quotas"
     interval: 1m
     input_series:

@@ -13,19 +13,23 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.delivery import Delivery
-from rucket.jobs.log_follower import end_stream
+from rucket.jobs.log_follower import LogFollower, end_stream
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
+from rucket.model.feature_versions import EVENT_LOSSES_VERSION
 from rucket.ports.jobs import JobName
+from rucket.state.cluster_version import cluster_version
 from rucket.state.delivery.events import event_of
+from rucket.state.delivery.notification_streams import loss_note
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.log_follower import LogFollower, RecordBatch
+    from rucket.jobs.log_follower import FollowerPorts, RecordBatch
     from rucket.observe.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
+    from rucket.state.commands import StreamNote
     from rucket.state.delivery.events import Event
 
 STREAM: Final = "events"
@@ -34,6 +38,7 @@ STREAM: Final = "events"
 _RETRY_S_MIN: Final = 0.1
 _RETRY_S_MAX: Final = 30.0
 _END_AFTER_S: Final = 60 * 60.0
+_MS_PER_S: Final = 1000
 
 _logger = logging.getLogger(__name__)
 
@@ -50,11 +55,22 @@ class EventSink(Protocol):
         ...
 
 
+def event_follower(ports: FollowerPorts) -> LogFollower:
+    """Returns the follower of `STREAM`. It stores each loss, so that a later leader reports it."""
+
+    def loss_notes() -> tuple[StreamNote, ...]:
+        with ports.index.snapshot() as snapshot:
+            is_supported = cluster_version(snapshot) >= EVENT_LOSSES_VERSION
+        return (loss_note(ports.clock.wall_ms()),) if is_supported else ()
+
+    return LogFollower(STREAM, ports, loss_notes)
+
+
 class EventDelivery(Delivery["Event"]):
     """Delivers events to a sink.
 
     Args:
-        follower: The log follower for the stream `STREAM`.
+        follower: See `event_follower`.
         sink: The receiver, which is called in the worker threads of `tasks`.
         events_per_delivery_max: Maximum number of events per delivery.
     """
@@ -72,6 +88,7 @@ class EventDelivery(Delivery["Event"]):
         self._observer = observer
         self._tasks = tasks
         self._events_per_delivery_max = events_per_delivery_max
+        self._last_loss_ms = 0
 
     def job(self, poll_interval_s: float, prepare: Callable[[], Awaitable[None]]) -> Job:
         """Returns the event delivery job."""
@@ -109,13 +126,20 @@ class EventDelivery(Delivery["Event"]):
 
     def _report_backlog(self) -> None:
         self._observer.is_behind_by(self._follower.backlog_count)
+        self._report_loss_time(self._follower.stored_loss_ms)
+
+    def _report_loss_time(self, time_ms: int) -> None:
+        if time_ms > self._last_loss_ms:
+            self._last_loss_ms = time_ms
+            self._observer.set_last_loss(time_ms / _MS_PER_S)
 
     def _report_loss(self, error: LogPositionLostError, first: int, last: int) -> None:
         self._observer.lost(last - first + 1)
+        self._report_loss_time(self._follower.clock.wall_ms())
         _logger.error(
             "events for log records %d to %d are LOST, because the delivery backlog exceeded "
-            "the log retention limit (events.backlog_bytes_max). Delivery continues with "
-            "record %d",
+            "the log retention limit (events.backlog_bytes_max), or because every node that had "
+            "these records was rebuilt or removed. Delivery continues with record %d",
             first,
             last,
             error.first_sequence_number,

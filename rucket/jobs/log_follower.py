@@ -21,6 +21,7 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import StreamPosition
 from rucket.service.commits import committed
 from rucket.state.commands import EndStream, NoteStream, decode_command
+from rucket.state.delivery.notification_streams import stream_loss_ms
 from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import is_stream_command, stream_position
@@ -111,10 +112,11 @@ class LogFollower:
     Args:
         name: The name of the stream that stores the position.
         loss_notes: Called when the follower has to skip records that are no longer in the log.
-            Returns the `StreamNote` entries to commit along with the new position.
+            Returns the `StreamNote` entries to commit along with the new position. It may block.
 
     Attributes:
         backlog_count: The number of unread records at the last check.
+        stored_loss_ms: The time of the last loss that was stored when this node took over, or 0.
     """
 
     def __init__(
@@ -124,7 +126,7 @@ class LogFollower:
         loss_notes: Callable[[], tuple[StreamNote, ...]] = tuple,
     ) -> None:
         self._loss_notes = loss_notes
-        self.backlog_count = 0
+        self.backlog_count = self.stored_loss_ms = 0
         self.clock = ports.clock
         self._name = name
         self._ports = ports
@@ -165,7 +167,7 @@ class LogFollower:
                 self._records = await run_blocking(self._read, self._processed, applied)
             except LogPositionLostError as error:
                 skipped = StreamPosition(error.first_sequence_number - 1, 0)
-                await self._save_position(skipped, self._loss_notes())
+                await self._save_position(skipped, await run_blocking(self._loss_notes))
                 raise
         if self._records is None:
             await self._save_if_due()
@@ -238,10 +240,10 @@ class LogFollower:
     def _poll(self) -> tuple[StreamPosition | None, StreamPosition]:
         """Returns the committed stream position and the index's applied position."""
         with self._ports.index.snapshot() as snapshot:
-            return (
-                stream_position(snapshot, self._name),
-                StreamPosition(*applied_position(snapshot)),
-            )
+            stored = stream_position(snapshot, self._name)
+            if stored != self._committed:
+                self.stored_loss_ms = stream_loss_ms(snapshot, self._name)
+            return stored, StreamPosition(*applied_position(snapshot))
 
     def _read(self, done: StreamPosition, applied: StreamPosition) -> RecordBatch:
         after, last = done.sequence_number, applied.sequence_number

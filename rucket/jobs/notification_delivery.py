@@ -342,8 +342,9 @@ class NotificationDelivery(Delivery[Unsent]):
         self._metrics.lost(last - first + 1)
         _logger.error(
             "Notifications for target %s are LOST, because the log no longer contains records %d "
-            "to %d. Make sure that the target is reachable, and raise "
-            "notifications.backlog_bytes_max to tolerate longer outages.",
+            "to %d. Either the backlog exceeded notifications.backlog_bytes_max, or every node "
+            "that had these records was rebuilt or removed. Make sure that the target is "
+            "reachable.",
             self._id,
             first,
             last,

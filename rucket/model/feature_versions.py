@@ -71,3 +71,4 @@ HELD_KEYS_VERSION: Final = 8  # Bucket replication defers the keys that may have
 FURTHER_KEYS_VERSION: Final = 8  # A new key or secret from another region is not a pending grant.
 GRANT_TIMES_VERSION: Final = 8  # Earlier states keep their end times and deleted IAM records.
 PERMISSION_STATUS_VERSION: Final = 8  # A restriction lane stores its peer's pending grants.
+EVENT_LOSSES_VERSION: Final = 8  # The index records when the event stream last lost events.

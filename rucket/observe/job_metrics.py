@@ -251,6 +251,11 @@ class EventMetrics:
             "rucket_events_lost_records_total",
             "Write-ahead log records that were discarded before their events were delivered.",
         )
+        self._last_loss = gauge(
+            "rucket_events_last_loss_timestamp_seconds",
+            "Unix time at which the event stream last lost events, or 0 if this node knows of no "
+            "loss.",
+        )
         self._backlog = gauge(
             "rucket_events_backlog_records",
             "Log records that have not yet been processed for event delivery.",
@@ -267,6 +272,10 @@ class EventMetrics:
     def lost(self, record_count: int) -> None:
         """Counts log records that were discarded before they were read."""
         self._lost.inc(record_count)
+
+    def set_last_loss(self, time_s: float) -> None:
+        """Sets the Unix time of the last loss, which an earlier leader may have found."""
+        self._last_loss.set(time_s)
 
     def is_behind_by(self, record_count: int) -> None:
         """Sets the number of log records that have not been read yet."""

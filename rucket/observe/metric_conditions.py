@@ -53,6 +53,15 @@ def notifications_lost_within(window_s: float) -> Condition:
     )
 
 
+def events_lost_within(window_s: float) -> Condition:
+    """Matches each node that knows of a recent loss in the event stream."""
+    metric = "rucket_events_last_loss_timestamp_seconds"
+    return Condition(
+        lambda context: above(metric, max(0, context.now_ms / 1000 - window_s)).find(context),
+        f"time() - ({metric} > 0) < {window_s}",
+    )
+
+
 def clock_deviation_above(limit_s: float) -> Condition:
     """Matches each node whose clock is too far ahead or behind."""
     metric = "rucket_cluster_clock_deviation_seconds"

@@ -33,6 +33,7 @@ from rucket.observe.metric_conditions import (
     certificate_expires_within,
     clock_deviation_above,
     comparison_older_than,
+    events_lost_within,
     free_share_below,
     missing_processes,
     notifications_lost_within,
@@ -471,9 +472,11 @@ RULES: Final = (
         "RucketEventsLost",
         _CRITICAL,
         0,
-        increased("rucket_events_lost_records_total", _HOUR),
+        # Nodes of earlier releases have only the counter.
+        either(events_lost_within(_HOUR), increased("rucket_events_lost_records_total", _HOUR)),
         "Event notifications were lost",
-        "The event receiver fell too far behind, so undelivered events were discarded.",
+        "The event receiver fell too far behind, or every node was rebuilt while events were "
+        "waiting.",
     ),
     Rule(
         "RucketEventsBehind",
@@ -489,7 +492,8 @@ RULES: Final = (
         0,
         notifications_lost_within(_HOUR),
         "Bucket notifications for target {target} were lost",
-        "The target fell too far behind, so undelivered notifications were discarded.",
+        "The target fell too far behind, or every node was rebuilt while notifications were "
+        "waiting.",
     ),
     Rule(
         "RucketNotificationsDelayed",

@@ -349,6 +349,8 @@ RUNBOOKS: Final = {
         "The lost events are not sent again. List the affected buckets to find the changes that "
         "the receiver missed.",
         "To survive longer outages, raise `events.backlog_bytes_max`.",
+        "If you were rebuilding or replacing nodes, wait for the backlog to be delivered before "
+        "you erase the next node. A rebuilt node may lack the older write-ahead log records.",
     ),
     "RucketEventsBehind": _runbook(
         "notifications.md#what-is-promised",
@@ -364,6 +366,8 @@ RUNBOOKS: Final = {
         "The lost events are not sent again. List the affected buckets to find the changes that "
         "the consumer missed.",
         "To survive longer outages, raise `notifications.backlog_bytes_max`.",
+        "If you were rebuilding or replacing nodes, wait for the backlog to be delivered before "
+        "you erase the next node. A rebuilt node may lack the older write-ahead log records.",
     ),
     "RucketNotificationsDelayed": _runbook(
         "notifications.md#when-a-target-is-down",

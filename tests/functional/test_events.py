@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
@@ -13,8 +14,9 @@ import pytest
 
 from tests.crash.workload import connect
 from tests.support.cluster import NAMES, Cluster
+from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
-from tests.support.server import ALICE, QUICK_CHECKPOINTS, ROOT, RucketProcess
+from tests.support.server import ALICE, QUICK_CHECKPOINTS, ROOT, RucketProcess, start_together
 from tests.support.stub_server import StubHandler, StubServer
 
 if TYPE_CHECKING:
@@ -247,3 +249,64 @@ def test_undelivered_events_outlive_the_server_that_founded_the_cluster(receiver
         cluster.servers[NAMES[1]].kill()
         receiver.is_unreachable = False
         wait_until(lambda: receiver.of("first"), "the first event is delivered")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_events_that_a_rebuild_of_every_node_loses_are_reported_after_a_restart(receiver, tmp_path):
+    cluster = Cluster(tmp_path, timers=QUICK_CHECKPOINTS)
+    servers = cluster.servers.values()
+    for server in servers:
+        server.config["events"] = _config(receiver)["events"]
+        server.config["storage"] |= _config(receiver)["storage"]
+        server.config["notifications"] = {"webhook": [{"name": "hook", "url": f"{receiver.url}/"}]}
+    rule = {"QueueArn": "arn:minio:sqs::hook:webhook", "Events": ["s3:ObjectCreated:*"]}
+    keys = {"RUCKET_ACCESS_KEY": ROOT.access_key, "RUCKET_SECRET_KEY": ROOT.secret_key}
+
+    def write_until(condition):
+        def write():
+            for _ in range(10):
+                client.put_object(Bucket="bucket", Key="filler", Body=bytes(8000))
+            return all(map(condition, servers))
+
+        wait_until(write)
+
+    def checkpoints(server):
+        return {path.name for path in server.data_dir.glob("checkpoints/*.ckpt")}
+
+    def are_both_reported():
+        endpoint = cluster.servers["one"].endpoint
+        output = run_rucket("admin", "problems", "-e", endpoint, environment=keys).stdout
+        return "Event notifications were lost" in output and "hook:webhook were lost" in output
+
+    with ExitStack() as stack:
+        cluster.start(stack)
+        wait_until(lambda: _has_started(*servers))
+        client = cluster.client("one")
+        client.create_bucket(Bucket="bucket")
+        write_until(lambda server: not (server.data_dir / "wal/0000000001.wal").exists())
+        receiver.is_unreachable = True
+        client.put_bucket_notification_configuration(
+            Bucket="bucket", NotificationConfiguration={"QueueConfigurations": [rule]}
+        )
+        for _ in range(2):  # The second checkpoint starts after the backlog's first record.
+            earlier = {server: checkpoints(server) for server in servers}
+            write_until(lambda server, earlier=earlier: checkpoints(server) - earlier[server])
+
+        for name, server in cluster.servers.items():
+            server.stop()
+            shutil.rmtree(server.data_dir)
+            server.start()
+            wait_until(lambda name=name: _has_three_voters(cluster, name), f"{name} votes")
+        wait_until(are_both_reported, "both losses are reported")
+
+        for server in servers:
+            server.kill()
+            shutil.rmtree(server.data_dir / "run")
+        start_together(servers, stack)
+        wait_until(are_both_reported, "the new leader reports both losses")
+
+
+def _has_three_voters(cluster, name):
+    roles = sorted(member["role"] for member in cluster.view(name)["members"])
+    return roles == ["follower", "follower", "leader"]

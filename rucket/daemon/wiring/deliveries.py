@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.event_delivery import STREAM as EVENTS
-from rucket.jobs.event_delivery import EventDelivery, end_event_stream_job
-from rucket.jobs.log_follower import LogFollower
+from rucket.jobs.event_delivery import EventDelivery, end_event_stream_job, event_follower
 from rucket.model.feature_versions import INDEXED_POSITION_VERSION
 from rucket.observe.job_metrics import AccessLogMetrics
 from rucket.store.access_log_spool import AccessLogSpool
@@ -40,7 +39,7 @@ def build_events(settings: Settings, ports: JobPorts) -> Job:
         return end_event_stream_job(context)
     identity = directory.read_identity()
     sink = resources.open_event_sink()
-    follower = LogFollower(EVENTS, ports.open_follower())
+    follower = event_follower(ports.open_follower())
     send_tasks = resources.create_tasks(1, is_awaited=False)
     delivery = EventDelivery(
         follower, sink, ports.observers.events(), send_tasks, events.records_per_message_max

@@ -158,7 +158,12 @@ def loss_note(time_ms: int) -> StreamNote:
 
 def last_loss_ms(snapshot: Snapshot, target: str) -> int:
     """Returns the time at which a target last lost events, or 0 if it never has."""
-    note = stream_note(snapshot, STREAM_PREFIX + target, _LOST)
+    return stream_loss_ms(snapshot, STREAM_PREFIX + target)
+
+
+def stream_loss_ms(snapshot: Snapshot, stream: str) -> int:
+    """Returns the time in a stream's `loss_note`, or 0 if the stream has no such note."""
+    note = stream_note(snapshot, stream, _LOST)
     return 0 if note is None else int(_U64.unpack(note)[0])
 
 

@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.event_delivery import STREAM, EventDelivery
+from rucket.jobs.event_delivery import STREAM, EventDelivery, event_follower
 from rucket.jobs.log_follower import (
     UNCOMMITTED_RECORDS_MAX,
     FollowerPorts,
-    LogFollower,
     end_stream,
 )
 from rucket.model.errors import (
@@ -22,9 +21,16 @@ from rucket.model.errors import (
     DeliveryFailedError,
     LogPositionLostError,
 )
+from rucket.model.feature_versions import EVENT_LOSSES_VERSION
 from rucket.model.records import Content
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.state.commands import DeleteObject, NoteStream, PutObject, decode_command
+from rucket.state.commands import (
+    DeleteObject,
+    NoteStream,
+    PutObject,
+    RaiseClusterVersion,
+    decode_command,
+)
 from rucket.state.rules.stream_rules import stream_position
 from tests.unit.fakes import FakeClock, FakeIndex, FakeRandom
 from tests.unit.state.applied_log import AppliedLog, metadata
@@ -65,6 +71,7 @@ class _World:
         self.may_go_back = False
         self.refuses = False
         self.lost_count = 0
+        self.last_loss_s = 0.0
         self.behind = 0
         self.log.make_bucket()
 
@@ -124,6 +131,9 @@ class _World:
     def lost(self, record_count: int) -> None:
         self.lost_count += record_count
 
+    def set_last_loss(self, time_s: float) -> None:
+        self.last_loss_s = time_s
+
     def is_behind_by(self, record_count: int) -> None:
         self.behind = record_count
 
@@ -158,7 +168,7 @@ class _World:
     async def node(self, tasks: AsyncioTasks, events_per_delivery_max: int = 100) -> EventDelivery:
         """The delivery of a node that starts."""
         ports = FollowerPorts(self, self, self, tasks, self.clock, self.random)
-        follower = LogFollower(STREAM, ports)
+        follower = event_follower(ports)
         await follower.migrate_cursor(self, keeps_file=self.may_go_back)
         return EventDelivery(follower, self, self, tasks, events_per_delivery_max)
 
@@ -360,6 +370,22 @@ def test_a_consumer_that_lost_its_place_goes_on_where_it_can(world: _World) -> N
 
     assert world.keys() == [f"key-{number}" for number in range(4, 10)]
     assert world.lost_count == 5  # one is the position's own
+
+
+@pytest.mark.parametrize("is_finalized", [True, False])
+def test_the_next_leader_reports_a_loss_once_the_upgrade_is_finalized(world, is_finalized):
+    version = EVENT_LOSSES_VERSION - (not is_finalized)
+    world.log.committed(RaiseClusterVersion(world.log.new_id(), version))
+    world.deliver_all()
+    world.put("lost", "also lost", "kept")
+    world.first = len(world.log.entries)
+    world.deliver_all()
+    lost_s, world.last_loss_s = world.last_loss_s, 0
+
+    world.deliver_all()
+
+    assert lost_s > 0
+    assert world.last_loss_s == (lost_s if is_finalized else 0)
 
 
 def test_a_position_of_an_earlier_release_is_taken_along(world: _World) -> None:

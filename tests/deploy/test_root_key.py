@@ -74,3 +74,29 @@ def _client(outputs, ca_file):
         authority=Path(ca_file).read_text(),
     )
     return closing(s3_client(connection))
+
+
+@pytest.mark.slow
+def test_a_key_that_one_region_declares_after_down_replaces_the_key_of_all_regions(project):
+    eu, us = region("eu"), region("us")
+    for declared, port in zip((eu, us), free_ports(2), strict=True):
+        declared["nodes"][0]["geo_port"] = port
+    topology = {"replicate": True, "data": "keep", "regions": [eu, us]}
+    project.declare(topology)
+    terminal = project.terminal()
+    terminal.type("make up")
+    before = project.regions()["eu"]
+    assert "is up to date" in project.run("preview").out
+    terminal.type("make down")
+
+    us["credentials"] = {"access_key_id": "root-2", "secret_access_key": "0123456789" * 4}
+    project.declare(topology)
+    terminal.type("make up")
+
+    after = project.regions()
+    assert [after[name]["access_key_id"] for name in ("eu", "us")] == ["root-2", "root-2"]
+    keys = before["access_key_id"], before["secret_access_key"]
+    old = Connection(after["eu"]["endpoints"][0], after["eu"]["s3_region"], *keys)
+    with closing(s3_client(old)) as client, pytest.raises(ClientError, match="InvalidAcc"):
+        client.list_buckets()
+    assert "is up to date" in project.run("preview").out

@@ -109,6 +109,7 @@ class HostRegion(Region):
                 args,
                 shared_access_key_id=shared.access_key_id,
                 shared_secret_access_key=shared.secret_access_key,
+                replaced_pair_digest=shared.replaced_pair_digest,
             )
         return HostSecrets(f"{self._name}-root", args, self._options_after_check())
 

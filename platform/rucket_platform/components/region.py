@@ -175,6 +175,7 @@ class Region(pulumi.ComponentResource):
                 args,
                 shared_access_key_id=shared.access_key_id,
                 shared_secret_access_key=shared.secret_access_key,
+                replaced_pair_digest=shared.replaced_pair_digest,
             )
         return Credentials(f"{self._name}-root", args, self._child_options())
 

@@ -17,6 +17,7 @@ would be lost if empty nodes formed a majority.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import secrets
 import string
@@ -43,6 +44,13 @@ _GIVEN = ("given_access_key_id", "given_secret_access_key")
 _SHARED = ("shared_access_key_id", "shared_secret_access_key")
 _PAIR = ("access_key_id", "secret_access_key")
 
+REPLACED_PAIR = "replaced_pair_digest"
+"""The property that identifies the shared credentials that an earlier deployment left behind.
+
+`down` empties the stack's state. Without this digest, a region could not distinguish its own
+credentials from shared credentials that the stack file has since replaced.
+"""
+
 
 class CredentialsKind:
     """Manages the root credentials of a region.
@@ -59,6 +67,7 @@ class CredentialsKind:
             "shared_secret_access_key",
             "secret_access_key",
             "cluster_secret",
+            REPLACED_PAIR,
         }
     )
     inputs: Mapping[str, bool] = {
@@ -67,6 +76,7 @@ class CredentialsKind:
         **dict.fromkeys(
             (*_GIVEN, *_SHARED, "members", "in_kubernetes", "chart_secret", REGIONS), False
         ),
+        REPLACED_PAIR: False,
     }
     desired: Mapping[str, object] = {"stored": True}
 
@@ -120,6 +130,7 @@ class CredentialsKind:
         if location and inputs.get("members") and not location.get("has_given_secret"):
             self._require_cluster_secret(location, _merged_state(kept, _directory(inputs)))
         resource_id = "kubernetes" if inputs.get("in_kubernetes") else inputs["directory"]
+        kept |= replacement_of(_merged_state(kept, _directory(inputs)), inputs)
         return resource_id, self._ensure(kept, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
@@ -262,6 +273,22 @@ def rotated_keys(state: Properties, inputs: Properties) -> list[str]:
     """Return the changed inputs of the shared credentials, if the region uses these credentials."""
     uses_shared_pair = bool(_shared(state)) and _shared(state) == _pair(state, _PAIR)
     return changed(_SHARED, state, inputs) if uses_shared_pair and _shared(inputs) else []
+
+
+def replaced_pair(kept: Properties, inputs: Properties) -> dict[str, str]:
+    """Return the `REPLACED_PAIR` output if the stack file replaces the kept shared credentials."""
+    pair = _pair(kept, _PAIR)
+    return {REPLACED_PAIR: _digest(pair)} if pair and given_pair(inputs) not in ({}, pair) else {}
+
+
+def replacement_of(kept: Properties, inputs: Properties) -> dict[str, str]:
+    """Return the shared credentials if they replace a region's kept credentials."""
+    pair = _pair(kept, _PAIR)
+    return _shared(inputs) if pair and _digest(pair) == inputs.get(REPLACED_PAIR) else {}
+
+
+def _digest(pair: Mapping[str, str]) -> str:
+    return hashlib.sha256(json.dumps([pair[key] for key in _PAIR]).encode()).hexdigest()
 
 
 def generated_pair() -> dict[str, str]:

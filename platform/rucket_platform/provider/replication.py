@@ -19,7 +19,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.credentials import generated_pair, given_pair, stored_pair
+from rucket_platform.provider.credentials import (
+    REPLACED_PAIR,
+    generated_pair,
+    given_pair,
+    replaced_pair,
+    stored_pair,
+)
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.region_removal import (
     RemovedRegion,
@@ -52,7 +58,9 @@ class ReplicationKind:
     """
 
     token = "rucket:platform:Replication"
-    secrets = frozenset({"given_secret_access_key", "secret_access_key", "geo_secret"})
+    secrets = frozenset(
+        {"given_secret_access_key", "secret_access_key", "geo_secret", REPLACED_PAIR}
+    )
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("data", "regions"), True),
         **dict.fromkeys(("directory", *_GIVEN, "pods", "chart_secrets"), False),
@@ -96,9 +104,9 @@ class ReplicationKind:
         kept: dict[str, str] = {}
         for location in inputs.get("chart_secrets", ()):
             kept = self._read_chart_secret(location) | kept
-        return "kubernetes" if inputs.get("pods") else inputs["directory"], self._ensure(
-            kept, inputs
-        )
+        replaced = replaced_pair(_stored_values(inputs) | kept, inputs)
+        resource_id = "kubernetes" if inputs.get("pods") else inputs["directory"]
+        return resource_id, self._ensure(kept | replaced, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the secrets file still matches the state."""
@@ -153,9 +161,7 @@ class ReplicationKind:
     def _ensure(self, state: Properties, inputs: Properties) -> Properties:
         directory = Path(inputs["directory"]) if inputs.get("directory") else None
         values = {**generated_pair(), "geo_secret": secrets.token_hex(_SECRET_BYTES)}
-        if directory is not None:
-            values |= _first_stored_pair(directory, inputs["regions"]) | _stored(directory)
-        values |= state | given_pair(inputs)
+        values |= _stored_values(inputs) | state | given_pair(inputs)
         if directory is not None and inputs.get("pods"):
             _remove_file(directory)
         elif directory is not None:
@@ -187,6 +193,14 @@ def _require_same_s3_regions(state: Properties, inputs: Properties) -> None:
             )
 
 
+def _stored_values(inputs: Properties) -> dict[str, str]:
+    """Return the secrets that an earlier deployment left in the directory."""
+    if not inputs.get("directory"):
+        return {}
+    directory = Path(inputs["directory"])
+    return _first_stored_pair(directory, inputs["regions"]) | _stored(directory)
+
+
 def _first_stored_pair(directory: Path, regions: list[str]) -> dict[str, str]:
     """Return the root credentials of the first region that already has credentials."""
     pairs = (stored_pair(directory / region.partition("=")[0]) for region in regions)
@@ -210,6 +224,8 @@ def _persisted(values: Mapping[str, Any]) -> dict[str, str]:
 
 def _state(inputs: Properties, values: Mapping[str, Any]) -> Properties:
     state = {**inputs, **_persisted(values), "stored": True}
+    if REPLACED_PAIR in values:  # An interrupted `up` may not have created every region yet.
+        state[REPLACED_PAIR] = values[REPLACED_PAIR]
     if inputs.get("pods"):
         state.pop("directory", None)
     return state

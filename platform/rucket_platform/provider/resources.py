@@ -92,6 +92,7 @@ class CredentialsArgs:
         regions_of_deployment: The names of all regions. See `provider/replication_shutdown.py`.
         chart_secret: The `release`, `namespace`, `context` and name (`secret`) of the Kubernetes
             Secret from which a new resource recovers existing credentials.
+        replaced_pair_digest: See `REPLACED_PAIR` in `provider/credentials.py`.
     """
 
     directory: str | None
@@ -104,6 +105,7 @@ class CredentialsArgs:
     in_kubernetes: bool | None = None
     regions_of_deployment: list[str] | None = None
     chart_secret: Mapping[str, str | None] | None = None
+    replaced_pair_digest: pulumi.Input[str | None] = None
 
 
 class Credentials(_Resource[CredentialsArgs]):
@@ -169,6 +171,7 @@ class Replication(_Resource[ReplicationArgs]):
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
     geo_secret: pulumi.Output[str]
+    replaced_pair_digest: pulumi.Output[str | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,6 +263,7 @@ class HostSecretsArgs:
     shared_secret_access_key: pulumi.Input[str] | None = None
     pods: Mapping[str, Any] | None = None
     regions_of_deployment: list[str] | None = None
+    replaced_pair_digest: pulumi.Input[str | None] = None
 
 
 class HostSecrets(_Resource[HostSecretsArgs]):
@@ -269,6 +273,7 @@ class HostSecrets(_Resource[HostSecretsArgs]):
     secret_access_key: pulumi.Output[str]
     secret: pulumi.Output[str]
     sealing_key: pulumi.Output[str | None]
+    replaced_pair_digest: pulumi.Output[str | None]
 
     @property
     def cluster_secret(self) -> pulumi.Output[str]:

@@ -20,9 +20,12 @@ from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.peers import LOST_HOSTS
 from rucket_platform.invocation import command
 from rucket_platform.provider.credentials import (
+    REPLACED_PAIR,
     declared_pair,
     generated_pair,
     given_pair,
+    replaced_pair,
+    replacement_of,
     rotated_keys,
 )
 from rucket_platform.provider.host_properties import host_of, lost_hosts
@@ -61,10 +64,12 @@ class HostSecretsKind:
     """
 
     token = "rucket:platform:HostSecrets"
-    secrets = frozenset({_GIVEN[1], _SHARED[1], "secret_access_key", "secret", "sealing_key"})
+    secrets = frozenset(
+        {_GIVEN[1], _SHARED[1], "secret_access_key", "secret", "sealing_key", REPLACED_PAIR}
+    )
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", "section", "nodes"), True),
-        **dict.fromkeys((*_GIVEN, *_SHARED, "pods", REGIONS), False),
+        **dict.fromkeys((*_GIVEN, *_SHARED, "pods", REGIONS, REPLACED_PAIR), False),
     }
     desired: Mapping[str, Any] = {}
 
@@ -101,6 +106,8 @@ class HostSecretsKind:
         for settings in found[:1]:
             values["access_key_id"] = settings["auth"]["access_key"]
             values["secret_access_key"] = settings["auth"]["secret_key"]
+            is_shared = inputs["section"] == GEO
+            values |= (replaced_pair if is_shared else replacement_of)(values, inputs)
         known = [one[inputs["section"]]["secret"] for one in found if one.get(inputs["section"])]
         if known:
             values["secret"] = known[0]
@@ -127,7 +134,7 @@ class HostSecretsKind:
         sealing_key = state.get("sealing_key")
         if len(_names(state)) == 1 and len(_names(inputs)) > 1 and inputs["section"] == CLUSTER:
             sealing_key = _sealing_key(_fetch_settings(inputs), inputs)
-        persisted = {key: state[key] for key in _PERSISTED_KEYS}
+        persisted = {key: state[key] for key in (*_PERSISTED_KEYS, REPLACED_PAIR) if key in state}
         return {**inputs, **persisted, **declared_pair(state, inputs), "sealing_key": sealing_key}
 
     def delete(self, resource_id: str, state: Properties) -> None:

@@ -410,6 +410,15 @@ groups:
       summary: Region {{ $labels.region }} has no recent comparison with {{ $labels.exported_region }}
       description: Differences go unnoticed, and tombstones accumulate. Run `rucket geo status` to find the cause.
       runbook: docs/reference/alerts.md#rucketregioncomparisonoverdue
+  - alert: RucketRootKeysDiffer
+    expr: max by (region, exported_region) (rucket_region_root_key_differs) > 0
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have different root keys
+      description: Clients of the root user lose access in a failover, and a replaced key may still work.
+      runbook: docs/reference/alerts.md#rucketrootkeysdiffer
   - alert: RucketRegionClockWrong
     expr: rucket_hlc_ahead_seconds > 0.5 and increase(rucket_hlc_waits_total[10m]) > 0
     for: 5m
@@ -459,12 +468,15 @@ groups:
 - name: rucket-deliveries
   rules:
   - alert: RucketEventsLost
-    expr: increase(rucket_events_lost_records_total[1h]) > 0
+    expr: |-
+      increase(rucket_events_lost_records_total[1h]) > 0
+      or
+      time() - (rucket_events_last_loss_timestamp_seconds > 0) < 3600
     labels:
       severity: critical
     annotations:
       summary: Event notifications of region {{ $labels.region }} were lost
-      description: The event receiver fell too far behind, so undelivered events were discarded.
+      description: The event receiver fell too far behind, or every node was rebuilt while events were waiting.
       runbook: docs/reference/alerts.md#rucketeventslost
   - alert: RucketEventsBehind
     expr: min_over_time(rucket_events_backlog_records[30m]) > 0 and delta(rucket_events_backlog_records[30m]) > 0
@@ -481,7 +493,7 @@ groups:
       severity: critical
     annotations:
       summary: Bucket notifications for target {{ $labels.target }} of region {{ $labels.region }} were lost
-      description: The target fell too far behind, so undelivered notifications were discarded.
+      description: The target fell too far behind, or every node was rebuilt while notifications were waiting.
       runbook: docs/reference/alerts.md#rucketnotificationslost
   - alert: RucketNotificationsDelayed
     expr: max by (region, target) (rucket_notification_oldest_event_age_seconds) > 300

@@ -103,6 +103,7 @@ class RegionHandshake(Record, frozen=True):
         claimed: the requester's log position when it last reported a permission change.
         position_hlc: the timestamp of this region's stream position for the requester. Unlike
             `told`, it is not lowered by pending versions. This is 0 if the release omits it.
+        root_key_checksum: identifies the region's root key. Empty if the release omits it.
     """
 
     protocol_version: int
@@ -116,6 +117,7 @@ class RegionHandshake(Record, frozen=True):
     authorization_epoch: Hlc = 0
     claimed: StreamPosition | None = None
     position_hlc: Hlc = 0
+    root_key_checksum: bytes = b""
 
 
 class SentKey(Record, frozen=True):

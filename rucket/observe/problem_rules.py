@@ -61,6 +61,8 @@ _ROUTINE_HOLDS: Final = (
 )
 """The holds that last for hours on a healthy server."""
 
+ROOT_KEYS_DIFFER: Final = "RucketRootKeysDiffer"
+ROOT_KEY_ROTATION_S: Final = 30 * 60
 NODE_DOWN: Final = "RucketNodeDown"
 """The alert for an unresponsive node. It is raised by the node that collects the problems."""
 
@@ -421,6 +423,15 @@ RULES: Final = (
         comparison_older_than(48 * _HOUR),
         "There is no recent comparison with region {region}",
         "Differences go unnoticed, and tombstones accumulate.",
+    ),
+    Rule(
+        ROOT_KEYS_DIFFER,
+        _WARNING,
+        ROOT_KEY_ROTATION_S,
+        above("rucket_region_root_key_differs", 0, "max by (region, exported_region)"),
+        "Region {region} has a different root key",
+        "Clients of the root user lose access in a failover, and a replaced key may still work.",
+        is_leader_only=True,
     ),
     Rule(
         "RucketRegionClockWrong",

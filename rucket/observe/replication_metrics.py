@@ -47,6 +47,11 @@ class RegionMetrics:
             "How far this region's clock is ahead of the peer region's clock, in seconds.",
             "region",
         )
+        self._root_key = gauge(
+            "rucket_region_root_key_differs",
+            "1 if the peer region reported a different root key in its last handshake.",
+            "region",
+        )
         self._waits = counter(
             "rucket_hlc_waits_total",
             "Number of times that replication waited for the peer region's clock to catch up.",
@@ -70,6 +75,10 @@ class RegionMetrics:
     def clock_differs(self, region: str, ahead_ms: int) -> None:
         """Sets how far the local clock is ahead of the region's clock. Negative means behind."""
         self._ahead.labels(region).set(ahead_ms / 1000)
+
+    def compared_root_keys(self, region: str, *, differ: bool) -> None:
+        """Sets whether the region has a different root key."""
+        self._root_key.labels(region).set(differ)
 
     def is_in(self, region: str, state: str) -> None:
         """Sets the current state of the stream."""

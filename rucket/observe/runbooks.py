@@ -312,6 +312,15 @@ RUNBOOKS: Final = {
         "Check that the other region is reachable and upgraded, and that the `region-comparison` "
         "job is not paused in either region.",
     ),
+    "RucketRootKeysDiffer": _runbook(
+        "stack-changes.md#rotating-the-root-key",
+        "If you are rotating the root key, finish the rotation on every node of every region.",
+        "For a stack, declare the same `credentials` for every region, and run `rucketctl up`.",
+        "Otherwise, give every node the same `auth.access_key` and `auth.secret_key`, and restart "
+        "the changed nodes one at a time.",
+        "Run `rucket admin problems` in each region. That command also compares the nodes within "
+        "a region, which Prometheus does not.",
+    ),
     "RucketRegionClockWrong": _runbook(
         "regions.md#what-regions-promise",
         "Run `rucket geo status` to see the difference between the clocks.",

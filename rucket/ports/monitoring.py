@@ -167,6 +167,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         age_ms: the age of the status by the node's own clock, or None if it has not been measured.
         target_lag_s: the bucket replication lag of each target.
         awaits_first_count: whether the node has yet to find out if it lacks any blobs.
+        root_key_checksum: identifies the node's root key. Empty for an earlier release.
     """
 
     version: str = ""
@@ -183,6 +184,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     repair: RepairProgress | None = None
     target_lag_s: dict[str, float] = {}
     awaits_first_count: bool = False
+    root_key_checksum: bytes = b""
 
 
 class Monitoring(Protocol):

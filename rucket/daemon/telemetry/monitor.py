@@ -23,6 +23,7 @@ from rucket.observe.replication_metrics import LOCAL
 from rucket.ports.index import Table
 from rucket.ports.monitoring import BucketSize, NodeStatus, Traffic
 from rucket.service.admin.device_administration import UNRESPONSIVE, list_devices
+from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, TRANSFERS_ID
 
@@ -151,6 +152,7 @@ class Monitor:
         lags = readings.series("rucket_bucket_replication_lag_seconds")
         return NodeStatus(
             version=self._context.settings.version,
+            root_key_checksum=root_key_checksum(self._context.settings),
             started_ms=self._state.watch.started_ms,
             sampled_ms=now_ms,
             devices=tuple(

@@ -17,6 +17,7 @@ from rucket.service.geo.watermarks import (
     received_position,
     replicated_to_targets,
 )
+from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.commands import StreamNote
 
 if TYPE_CHECKING:
@@ -76,6 +77,9 @@ class Handshakes:
         self._performed_at_s = self._clock.monotonic_s()
         self.replicated = handshake.replicated
         self.peer_version = handshake.cluster_version
+        same_or_unknown = root_key_checksum(self._ports.gateway.settings), b""
+        differ = handshake.root_key_checksum not in same_or_unknown
+        self._ports.observer.compared_root_keys(name, differ=differ)
         ahead_ms = self._clock.wall_ms() - handshake.wall_ms
         self._ports.observer.clock_differs(name, ahead_ms)
         # Smaller differences are round-trip noise.

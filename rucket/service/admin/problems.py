@@ -9,6 +9,8 @@ from rucket.observe.problem_rules import (
     NODE_DOWN,
     NODE_UNREACHABLE,
     PROCESS_MISSING,
+    ROOT_KEY_ROTATION_S,
+    ROOT_KEYS_DIFFER,
     VOTER_UNREACHABLE,
 )
 from rucket.observe.problem_watch import describe_duration
@@ -51,6 +53,7 @@ def combine_problems(
             reported.append(_node_down(node, since_ms))
         elif (status := statuses[node]) is not None and not is_fresh(status):
             reported.append(_no_status(node, status))
+    reported += _root_key_problems(statuses)
     reported.sort(
         key=lambda each: (
             not each.is_confirmed,
@@ -63,6 +66,34 @@ def combine_problems(
     for problem in reported:
         unique.setdefault(problem.summary, problem)
     return tuple(unique.values())
+
+
+def _root_key_problems(statuses: Mapping[str, NodeStatus | None]) -> list[Problem]:
+    """Reports different root keys. The problem is unconfirmed during a rolling restart."""
+    known = {
+        name: status
+        for name, status in sorted(statuses.items())
+        if status is not None and is_fresh(status) and status.root_key_checksum
+    }
+    groups: dict[bytes, list[str]] = {}
+    for name, status in known.items():
+        groups.setdefault(status.root_key_checksum, []).append(name)
+    if len(groups) <= 1:
+        return []
+    uptime_ms = min(each.sampled_ms - each.started_ms for each in known.values())
+    listed = " and ".join(f"({', '.join(names)})" for names in groups.values())
+    return [
+        Problem(
+            name=ROOT_KEYS_DIFFER,
+            severity=Severity.WARNING,
+            is_confirmed=uptime_ms >= ROOT_KEY_ROTATION_S * 1000,
+            summary="The nodes have different root keys",
+            description=f"Each of these groups of nodes accepts only its own root key: {listed}.",
+            node="",
+            since_ms=max(each.started_ms for each in known.values()),
+            runbook=RUNBOOKS[ROOT_KEYS_DIFFER],
+        )
+    ]
 
 
 def _node_down(node: str, since_ms: int | None) -> Problem:

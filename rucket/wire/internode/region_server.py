@@ -58,6 +58,7 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.geo.watermarks import received_position, replicated_from_region
+from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -149,6 +150,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         epoch,
         claimed,
         0 if sent is None else sent.hlc,
+        root_key_checksum(context.settings),
     )
 
 

@@ -190,6 +190,9 @@ class StreamCounts(RegionMetrics):
     def has_pending(self, region: str, version_count: int) -> None:
         """See `RegionMetrics.has_pending`."""
 
+    def compared_root_keys(self, region: str, *, differ: bool) -> None:
+        """See `RegionMetrics.compared_root_keys`."""
+
     def clock_differs(self, region: str, ahead_ms: int) -> None:
         """See `RegionMetrics.clock_differs`."""
 

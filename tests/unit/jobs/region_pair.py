@@ -93,7 +93,7 @@ class Gauges:
         self.pending_count = version_count
 
     def __getattr__(self, _name):
-        return lambda *_: None
+        return lambda *_, **__: None
 
 
 class RegionPair:

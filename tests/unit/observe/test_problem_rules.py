@@ -74,6 +74,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "RegionsDiffer": [("region_comparison_differences", 0, 1)],
     "RegionDataLost": [("region_lost_versions", 0, 1)],
     "RegionComparisonOverdue": [("region_comparison_timestamp_seconds", _NOW_S - 2 * _DAY_S, 0)],
+    "RootKeysDiffer": [("region_root_key_differs", 0, 1)],
     "RegionClockWrong": [("hlc_ahead_seconds", 1, 1), ("hlc_waits_total", 0, 1)],
     "ClockJumped": [("clock_jump_seconds", 0, 900)],
     "LogAhead": [("log_ahead_seconds", 900, 901)],

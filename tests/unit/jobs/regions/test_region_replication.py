@@ -118,6 +118,9 @@ class _Ports:
         assert region == self.name
         self.behind, self.lag_s = record_count, lag_s
 
+    def compared_root_keys(self, region: str, *, differ: bool) -> None:
+        pass
+
     def clock_differs(self, region: str, ahead_ms: int) -> None:
         pass
 

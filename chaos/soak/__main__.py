@@ -31,7 +31,9 @@ def measure(options: argparse.Namespace, folder: Path) -> Result:
     record = Record(options.nodes * disk_bytes, (*GAUGES, *(DATABASE_GAUGES if postgres else ())))
     with soak_cluster(folder, options.nodes, disk_bytes, cores, options.baseline, postgres) as soak:
         try:
-            soak.run(record, options.minutes * 60, options.restarts, options.seed)
+            soak.run(
+                record, options.minutes * 60, options.restarts, options.seed, options.inline_writes
+            )
         except RequestFailedError as error:
             raise EndpointError(f"cannot write the first objects, because {error}") from error
     nodes = f"{options.nodes} nodes{' on PostgreSQL' if postgres else ''}"
@@ -46,6 +48,7 @@ def main() -> int:
     parser.add_count("--restarts", 11, "number of restarts, which are spread evenly")
     parser.add_count("--disk-mib", 1024, "size of each node's disk, which is kept in memory")
     parser.add_count("--cpu-percent", 25, "share of a core that each node may use")
+    parser.add_count("--inline-writes", 1, "inline objects that are written with each operation")
     parser.add_count("--seed", 1, "seed of the clients' operations")
     parser.add_argument(
         "--metadata",

@@ -37,6 +37,14 @@ class RequestFailedError(Exception):
     """A request failed in all of its attempts."""
 
 
+@dataclass(frozen=True, slots=True)
+class InlineLoad:
+    """How many inline objects a client keeps, and how many of them each operation overwrites."""
+
+    key_count: int
+    writes_per_operation: int
+
+
 @dataclass(slots=True)
 class Totals:
     """The counts of one client.
@@ -74,9 +82,17 @@ class Client:
         nodes: A client without retries for each node.
         key_count: The number of keys that this client overwrites. It also writes as many keys
             that stay untouched until the end.
+        inline: The further load of inline objects, which fill the log, the index and the caches.
     """
 
-    def __init__(self, nodes: Sequence[S3Client], number: int, key_count: int, seed: int) -> None:
+    def __init__(
+        self,
+        nodes: Sequence[S3Client],
+        number: int,
+        key_count: int,
+        seed: int,
+        inline: InlineLoad | None = None,
+    ) -> None:
         self.totals = Totals()
         self._nodes, self._number = nodes, number
         self._random = random.Random(f"{seed}/{number}")
@@ -85,6 +101,8 @@ class Client:
             [(BUCKETS[(number + n) % 2], f"{folder}/{number}/{n}") for n in range(key_count)]
             for folder in ("changing", "untouched")
         )
+        self._inline_load = inline or InlineLoad(0, 0)
+        self._inline = [(PLAIN, f"inline/{number}/{n}") for n in range(self._inline_load.key_count)]
         self._expected = {name: _Expected() for name in (*self._changing, *self._untouched)}
         self._weights: dict[Callable[[], None], float] = {
             self._overwrite: 45,
@@ -119,6 +137,8 @@ class Client:
         (operation,) = self._random.choices(list(self._weights), list(self._weights.values()))
         try:
             operation()
+            for _ in range(self._inline_load.writes_per_operation):
+                self._overwrite_inline()
         except RequestFailedError as error:
             self.totals.failures.append(str(error))
         self.totals.operation_count += 1
@@ -137,6 +157,12 @@ class Client:
     def _overwrite(self) -> None:
         self._put(self._random.choice(self._changing))
 
+    def _overwrite_inline(self) -> None:
+        name = self._random.choice(self._inline)
+        self._expected.setdefault(name, _Expected())
+        self._write_count += 1
+        self._put(name, ObjectContent(self._write_count, self._random.randint(*_SIZES_BYTES[0])))
+
     def _read_any(self) -> None:
         self._read(self._random.choice(self._changing + self._untouched))
 
@@ -147,8 +173,8 @@ class Client:
         self._send(f"PUT {key}", lambda s3: s3.put_object(Bucket=PLAIN, Key=key, Body=body))
         self.totals.acknowledged_bytes += content.size_bytes
 
-    def _put(self, name: Name) -> None:
-        (bucket, key), content = name, self._new_content()
+    def _put(self, name: Name, content: ObjectContent | None = None) -> None:
+        (bucket, key), content = name, content or self._new_content()
         body = content.body(key)
         self._change(name, content, lambda s3: s3.put_object(Bucket=bucket, Key=key, Body=body))
 

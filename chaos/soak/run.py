@@ -14,7 +14,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
 from chaos.soak import database, limits
-from chaos.soak.clients import BUCKETS, EXPIRING, MEAN_SIZE_BYTES, PLAIN, Client, Name
+from chaos.soak.clients import BUCKETS, EXPIRING, MEAN_SIZE_BYTES, PLAIN, Client, InlineLoad, Name
 from chaos.soak.verdict import TURNOVER_MIN, Record
 from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.endpoints import EndpointError
@@ -33,11 +33,12 @@ _SETTINGS: Settings = {
     "storage.lifecycle": {"day_s": 10, "interval_s": 5},
     "logging": {"log_requests": False},
 }
-_CHECKPOINTS_PER_DISK = 32
-"""The default interval suits large disks. With it, the log would grow for the whole test."""
 _CLIENT_COUNT = 10
 _LIVE_SHARE = 0.15
 """The share of the disks that the clients' keys would fill with three copies of each."""
+_INLINE_SHARE = 0.03
+"""The share of each node's disk that the inline objects take in the index."""
+_INLINE_MEAN_BYTES = 4096
 _BYTES_PER_OPERATION_MIN = 520_000
 """An operation of the clients writes about 580,000 bytes on average."""
 _CAPACITY_S = 30.0
@@ -76,12 +77,16 @@ class Soak:
         self._lock = threading.Lock()
         self._stopped = threading.Event()
 
-    def run(self, record: Record, duration_s: float, restart_count: int, seed: int) -> None:
+    def run(
+        self, record: Record, duration_s: float, restart_count: int, seed: int, inline_writes: int
+    ) -> None:
         """Measure the capacity, apply half of it for `duration_s`, and check every object."""
         self._create_buckets()
         live_bytes = record.disks_bytes * _LIVE_SHARE / 3
         key_count = max(2, round(live_bytes / MEAN_SIZE_BYTES / _CLIENT_COUNT / 2))
-        clients = [Client(self._nodes, n, key_count, seed) for n in range(_CLIENT_COUNT)]
+        inline_bytes = record.disks_bytes / len(self._nodes) * _INLINE_SHARE
+        inline = InlineLoad(round(inline_bytes / _INLINE_MEAN_BYTES / _CLIENT_COUNT), inline_writes)
+        clients = [Client(self._nodes, n, key_count, seed, inline) for n in range(_CLIENT_COUNT)]
         with ThreadPoolExecutor(_CLIENT_COUNT + 2) as threads, ExitStack() as stack:
             stack.callback(self._stopped.set)
             list(threads.map(Client.fill, clients))
@@ -266,12 +271,8 @@ def soak_cluster(
         disks = [stack.enter_context(small_disk(disk_bytes)).directory for _ in range(node_count)]
         groups = stack.enter_context(cpu_groups(node_count))
         prefixes = [group.command_prefix for group in groups]
-        wal: Settings = {
-            "storage.wal": {"checkpoint_log_bytes": disk_bytes // _CHECKPOINTS_PER_DISK}
-        }
-        settings = {**_SETTINGS, **wal}
         create = partial(RucketOnPostgres, postgres=postgres) if postgres else Rucket
-        cluster = create(folder, node_count, program=program, settings=settings, prefixes=prefixes)
+        cluster = create(folder, node_count, program=program, settings=_SETTINGS, prefixes=prefixes)
         for server, disk in zip(cluster.servers, disks, strict=True):
             (server.home / "data").symlink_to(disk)
         stack.enter_context(cluster)

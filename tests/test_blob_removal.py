@@ -55,6 +55,8 @@ _EXCEPTIONS = {
     "cluster/blobs/surplus_removal.py": {"_delete"},
     # The file is renamed into the quarantine and keeps its bytes.
     "store/blobs/quarantine.py": {"_move_file", "_remove_target", "_store"},
+    # Punches holes only into the index file.
+    "store/index/free_pages.py": {"_punch"},
     # Probes the file system with an empty file that has no name yet.
     "store/blobs/mirrors/open_mirrors.py": {"_supports_mirrors"},
     "disk/file_system_probe.py": {"_missing_optional_features", "_discard"},

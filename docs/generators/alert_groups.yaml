@@ -63,6 +63,8 @@ rucket-devices:
   RucketDeviceFull:
     summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is full
     description: The device has {{ $value | humanizePercentage }} free space. Writes fail with status 503 when no space is left.
+  RucketDataDirectoryFull:
+    summary: The data directory of node {{ $labels.node }} in region {{ $labels.region }} is full
   RucketGarbageOld:
     summary: Garbage collection in region {{ $labels.region }} is stalled
   RucketMasterKeyMissing:

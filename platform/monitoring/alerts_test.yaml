@@ -51,6 +51,7 @@ tests:
       - {series: 'rucket_storage_device_used_bytes{region="eu", node="a", device="2", path="/2"}', values: "50x59 90x129 50x79"}
       - {series: 'rucket_storage_device_free_bytes{region="eu", node="a", device="3", path="/3"}', values: "50x59 1x129 50x79"}
       - {series: 'rucket_storage_device_used_bytes{region="eu", node="a", device="3", path="/3"}', values: "50x59 99x129 50x79"}
+      - {series: 'rucket_storage_data_directory_full{region="eu", node="a"}', values: "0x59 1x129 0x79"}
       - {series: 'rucket_storage_device_undrainable{region="eu", node="a", device="4"}', values: "0x59 3x129 0x79"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -63,6 +64,7 @@ tests:
           - {labels: '{alertname="RucketDeviceHanging"}', value: 1}
           - {labels: '{alertname="RucketDeviceNearlyFull"}', value: 2}
           - {labels: '{alertname="RucketDeviceFull"}', value: 1}
+          - {labels: '{alertname="RucketDataDirectoryFull"}', value: 1}
           - {labels: '{alertname="RucketDeviceUndrainable"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m

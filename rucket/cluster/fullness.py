@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.observe.device_metrics import DeviceState
 from rucket.store.blobs.node_blobs import replica_space_bytes
-from rucket.store.reserve import reserve_bytes
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -15,11 +15,6 @@ if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.ports.devices import DeviceView
     from rucket.ports.replicas import BlobPeer, DiskUsage
-
-FILL_MAX: Final = 0.85
-"""The fill level below which a node is considered to have free space. The value allows for the
-reserved space, which takes at most one eighth of each device.
-"""
 
 
 def is_in_full_minority(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
@@ -33,8 +28,23 @@ def is_in_full_minority(devices: Callable[[], Sequence[DeviceView]], members: Me
     serving = [device for device in devices() if device.state == DeviceState.OK]
     if not serving or not all(map(is_full, serving)):
         return False
-    peers = members.peers
-    return 2 * sum(map(_has_free_space, peers)) > len(peers) + 1
+    return has_majority_with_space([None, *peer_budgets(members)], Purpose.BACKGROUND, 1)
+
+
+def peer_budgets(members: Members) -> list[SpaceBudget | None]:
+    """Returns each peer's budget for all its devices together, or None if the peer is unreachable.
+
+    This call blocks.
+    """
+    return [_budget_of(peer) for peer in members.peers]
+
+
+def has_majority_with_space(
+    nodes: Sequence[SpaceBudget | None], purpose: Purpose, size_bytes: int = 0
+) -> bool:
+    """Returns whether most nodes have space. Writes avoid the remaining nodes if they are full."""
+    count = sum(each is not None and each.allows(purpose, size_bytes) for each in nodes)
+    return 2 * count > len(nodes)
 
 
 def estimate_space_bytes(usage: DiskUsage) -> int:
@@ -44,12 +54,13 @@ def estimate_space_bytes(usage: DiskUsage) -> int:
 
 def is_full(device: DeviceView) -> bool:
     """Returns whether the remaining space of a device is reserved for deletions."""
-    return device.free_bytes < 2 * reserve_bytes(device.used_bytes + device.free_bytes)
+    budget = SpaceBudget(device.free_bytes, device.used_bytes + device.free_bytes)
+    return not budget.allows(Purpose.DATA)
 
 
-def _has_free_space(peer: BlobPeer) -> bool:
+def _budget_of(peer: BlobPeer) -> SpaceBudget | None:
     try:
         usage = peer.disk_usage()
     except OperatingError:
-        return False
-    return usage.used_bytes < FILL_MAX * usage.size_bytes
+        return None
+    return SpaceBudget.of_usage(*usage)

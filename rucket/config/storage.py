@@ -44,18 +44,19 @@ class WalSettings(Section):
 
     Attributes:
         segment_size_bytes: size of a write-ahead log segment. Segments are smaller on a disk that
-            cannot hold 32 of them.
+            cannot hold 128 of them.
         segment_age_s: age at which the next write starts a new segment. This allows old segments to
             be deleted even when little is written.
         recovery: how much is checked at startup. ``light`` reads the newest segment and the records
             that the index has not applied. ``full`` reads the whole log and index and compares
             them.
         checkpoint_log_bytes: log growth that triggers a new index checkpoint. The log must also
-            have grown by at least the size of the index.
+            have grown by at least the size of the index. Checkpoints are written earlier on a small
+            or almost full disk.
         checkpoint_max_bytes_per_s: maximum rate for writing and reading a checkpoint.
         stream_backlog_bytes_max: maximum amount of log that is retained for unreachable regions and
             replication targets. A target that falls further behind needs a slower comparison of all
-            objects.
+            objects. The limit is lower on a small or almost full disk.
     """
 
     segment_size_bytes: int = Field(default=64 * 1024 * 1024, ge=1024 * 1024, le=1024**3)

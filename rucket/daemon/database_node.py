@@ -38,6 +38,7 @@ from rucket.devices.node_devices import open_node_devices
 from rucket.model.feature_versions import DATABASE_VERSION
 from rucket.net.commit_server import CommitServer
 from rucket.net.unix_sockets import UnixSockets
+from rucket.observe.device_metrics import DataDirectoryMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
@@ -138,7 +139,7 @@ async def _serve(
             *store.loops(),
             LogTrimmer(database, open_index, *retention).run(tasks, lambda: store.is_leader),
             run_index_flusher(store, tasks, index.shrink_wal),
-            watch_reserve(reserve, tasks),
+            watch_reserve(reserve, tasks, DataDirectoryMetrics().report),
             measure_quorum(tasks, store.view),
             measure_database(tasks, store.view),
             migrate_tables(database, index, tasks),

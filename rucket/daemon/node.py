@@ -33,6 +33,7 @@ from rucket.datadir.damaged_metadata import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
+from rucket.observe.device_metrics import DataDirectoryMetrics
 from rucket.recovery.full_recovery import run_full_check
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemRandom
@@ -183,8 +184,8 @@ def _warn_of_weak_durability(settings: Settings) -> None:
 async def _run(node: NodeParts, settings: Settings) -> None:
     jobs = [
         node.store.run(),
-        run_index_flusher(node.store, node.tasks, node.shrink_index_wal),
-        watch_reserve(node.reserve, node.tasks),
+        run_index_flusher(node.store, node.tasks, node.shrink_index_wal, node.reclaimer),
+        watch_reserve(node.reserve, node.tasks, DataDirectoryMetrics().report),
         measure_upgrade(node.tasks, SqliteIndexReader(node.directory.index)),
         finish_user_conversion(
             node.tasks,

@@ -2,7 +2,8 @@
 
 A checkpoint is due when the data written to the WAL since the last checkpoint exceeds
 ``storage.wal.checkpoint_log_bytes`` or the size of the index, whichever is larger. Checkpoints
-therefore never write more data than the WAL does.
+therefore write no more data than the WAL does. They are due earlier on a small or almost full disk,
+and after most rows were deleted (`rucket.store.checkpoints.metadata_space`).
 
 A checkpoint is also due when the WAL does not reach back to the newest checkpoint, for example
 because that file was lost. Such a node can neither rebuild its index nor backfill another node.
@@ -15,17 +16,17 @@ no other way to read all rows at the same position.
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.runner import Job, every
-from rucket.model.errors import OperatingError
+from rucket.jobs.runner import Job, StepResult
+from rucket.model.errors import OperatingError, StorageFullError
+from rucket.model.holds import Hold, HoldReason
 from rucket.ports.jobs import JobName
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
+    from rucket.model.checkpoint_plan import CheckpointPlan
     from rucket.observe.job_metrics import CheckpointMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 _CHECK_INTERVAL_S: Final = 5.0
+_SHORT_OF_SPACE_SPEEDUP: Final = 10
 _RETRY_S: Final = 60.0
 
 _logger = logging.getLogger(__name__)
@@ -60,8 +62,12 @@ class Checkpoint(Protocol):
 class CheckpointKeeper(Protocol):
     """Creates checkpoints and retains the newest. All calls block."""
 
-    def newest_position(self) -> int:
-        """Returns the position of the newest checkpoint, or 0 if there is none."""
+    def remove_fallback(self) -> None:
+        """Removes all checkpoints before the newest intact checkpoint."""
+        ...
+
+    def remove_unusable(self, log_start: int) -> None:
+        """Removes unfinished checkpoints, and the checkpoints that the WAL no longer continues."""
         ...
 
     def take(self) -> Checkpoint:
@@ -73,6 +79,20 @@ class CheckpointKeeper(Protocol):
         ...
 
 
+class CheckpointPlanner(Protocol):
+    """Decides when checkpoints are due and whether they fit."""
+
+    def plan_checkpoint(self, applied: int, log_bytes_min: int) -> CheckpointPlan:
+        """Returns the next step while the index is at position `applied`. This call blocks."""
+        ...
+
+
+@dataclass(slots=True)
+class _State:
+    is_short_of_space: bool = False
+    hold: Hold | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class CheckpointJob:
     """Creates checkpoints when they are due.
@@ -80,32 +100,36 @@ class CheckpointJob:
     Attributes:
         log_bytes_min: Minimum WAL growth between checkpoints.
         index: A dedicated index reader.
-        log_bytes_after: Returns the size of the WAL after a given record. This call blocks.
-        index_size_bytes: Returns the size of the index. This call blocks.
         commits: Used to sync the WAL before each checkpoint, so that the previous checkpoint
             contains nothing that a power failure could remove from the WAL.
-        log_start: Returns the sequence number at which the WAL starts. This call blocks.
     """
 
     log_bytes_min: int
     keeper: CheckpointKeeper
     index: IndexReader
-    log_bytes_after: Callable[[int], int]
-    index_size_bytes: Callable[[], int]
+    space: CheckpointPlanner
     commits: Commits
     tasks: Tasks
     clock: Clock
     observer: CheckpointMetrics
-    log_start: Callable[[], int] = lambda: 1
+    _state: _State = field(default_factory=_State)
 
     def job(self, interval_s: float = _CHECK_INTERVAL_S) -> Job:
         """Returns the checkpoint job."""
+        state = self._state
+
+        async def step() -> StepResult:
+            count = await self.step()
+            is_urgent = state.is_short_of_space and state.hold is None
+            return StepResult(interval_s / (_SHORT_OF_SPACE_SPEEDUP if is_urgent else 1), count)
+
         return Job(
             name=JobName.CHECKPOINTS,
-            step=every(interval_s, self.step),
+            step=step,
             unit="checkpoints",
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
+            holds=lambda: () if state.hold is None else (state.hold,),
         )
 
     async def step(self) -> int:
@@ -114,24 +138,33 @@ class CheckpointJob:
         Raises:
             OperatingError: The checkpoint could not be created.
         """
+        run_blocking, state = self.tasks.run_blocking, self._state
         try:
-            if not await self.tasks.run_blocking(self._is_due):
+            plan = await run_blocking(self._plan)
+            state.is_short_of_space, state.hold = plan.is_short_of_space, plan.hold
+            if plan.is_due or plan.drops_fallback:
+                await self.commits.sync()
+            if plan.drops_fallback:
+                await run_blocking(self.keeper.remove_fallback)
+            if not plan.is_due:
                 return 0
-            await self.commits.sync()
-            await self.tasks.run_blocking(self._take)
+            if plan.log_start is not None:
+                await run_blocking(self.keeper.remove_unusable, plan.log_start)
+            await run_blocking(self._take)
+        except StorageFullError as error:
+            # Deletes may free the space at any moment, so the job keeps its normal interval.
+            self.observer.failed()
+            state.hold = Hold(HoldReason.LOW_SPACE, str(error))
+            return 0
         except OperatingError:
             self.observer.failed()
             raise
         return 1
 
-    def _is_due(self) -> bool:
-        last = self.keeper.newest_position()
-        threshold = max(self.log_bytes_min, self.index_size_bytes())
-        covers_history = self.log_start() <= last + 1
-        if covers_history and self.log_bytes_after(last) < threshold:
-            return False
+    def _plan(self) -> CheckpointPlan:
         with self.index.snapshot() as snapshot:
-            return applied_position(snapshot)[0] > last
+            applied, _ = applied_position(snapshot)
+        return self.space.plan_checkpoint(applied, self.log_bytes_min)
 
     def _take(self) -> None:
         clock = self.clock

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import logging
 from collections import OrderedDict
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
@@ -72,6 +73,9 @@ _ROWS_PER_SNAPSHOT: Final = 100
 _CANDIDATES_MAX: Final = 1000
 _COPIES_MAX: Final = 10_000
 _BLOBS_PER_STEP: Final = 1000
+_LOW_SPACE: Final = Hold(
+    HoldReason.LOW_SPACE, "the remaining disk space of some nodes is kept for clients"
+)
 
 T = TypeVar("T")
 
@@ -121,8 +125,14 @@ class Widening(Protocol):
         """Whether the extent would use less space or tolerate more failures if rewritten now."""
         ...
 
-    def has_capacity(self) -> bool:
-        """Whether all nodes have enough free space. This call blocks."""
+    def has_capacity(self, *, is_at_risk: bool) -> bool:
+        """Whether the space budget allows a copy, which coexists with the old blob for a while.
+
+        This call blocks.
+
+        Args:
+            is_at_risk: Whether the blob has too many fragments to be spread safely.
+        """
         ...
 
 
@@ -269,11 +279,14 @@ class ReencodeJob:
         return await self._context.index.offload(lambda: list(islice(scan, count)))
 
     async def _may_rewrite(self, candidate: _Candidate) -> bool:
-        if self._layout_check.is_too_wide(candidate.extent.blob_id):
+        is_at_risk = self._layout_check.is_too_wide(candidate.extent.blob_id)
+        if self._widening is None or not (is_at_risk or self._is_widening):
+            return is_at_risk
+        has_capacity = partial(self._widening.has_capacity, is_at_risk=is_at_risk)
+        if await self._context.tasks.run_blocking(has_capacity):
             return True
-        if self._widening is None or not self._is_widening:
-            return False
-        return await self._context.tasks.run_blocking(self._widening.has_capacity)
+        self._failure, self._has_scan_failed = _LOW_SPACE, True
+        return False
 
     def _is_too_narrow(self, extent: Extent) -> bool:
         return self._widening is not None and self._widening.is_too_narrow(extent)

@@ -46,6 +46,7 @@ class HoldReason(enum.StrEnum):
     PLACEMENT_UNSETTLED = "placement-unsettled"
     REPAIR_UNFINISHED = "repair-unfinished"
     DEVICE_BLOCKED = "device-blocked"
+    LOW_SPACE = "low-space"
 
     def command(self, job: str) -> str:
         """Returns the command that ends a job's hold, or that shows what to repair."""
@@ -75,6 +76,7 @@ _COMMANDS: Final = {
     HoldReason.PLACEMENT_UNSETTLED: "rucket cluster status",
     HoldReason.REPAIR_UNFINISHED: "rucket cluster list-nodes",
     HoldReason.DEVICE_BLOCKED: "rucket admin device list",
+    HoldReason.LOW_SPACE: "rucket admin status",
 }
 
 

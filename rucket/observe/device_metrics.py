@@ -64,6 +64,21 @@ class DeviceMetrics(Collector):
         yield from (state, free, used)
 
 
+class DataDirectoryMetrics:
+    """Reports whether the space budget of the data directory refuses writes."""
+
+    def __init__(self) -> None:
+        self._full = gauge(
+            "rucket_storage_data_directory_full",
+            "1 while the node refuses writes, because the free space in its data directory is "
+            "kept for deletes and for a checkpoint of the index.",
+        )
+
+    def report(self, is_full: bool, /) -> None:  # noqa: FBT001
+        """Records the result of the latest check."""
+        self._full.set(is_full)
+
+
 class UnresponsiveDeviceMetrics:
     """Reports the devices that this process considers unresponsive."""
 

@@ -182,7 +182,7 @@ RULES: Final = (
         "RucketDeviceNearlyFull",
         _WARNING,
         10 * _MINUTE,
-        free_share_below(0.15),  # A fuller node takes no repairs (cluster.repair_fill_max).
+        free_share_below(0.15),  # Background work stops at about this level.
         "Device {path} on node {here} is nearly full",
         "The device has {percent} free space.",
     ),
@@ -194,6 +194,15 @@ RULES: Final = (
         "Device {path} on node {here} is full",
         "The device has only {percent} of its space left. Writes fail with status 503 when no "
         "space is left.",
+    ),
+    Rule(
+        "RucketDataDirectoryFull",
+        _CRITICAL,
+        _MINUTE,
+        above("rucket_storage_data_directory_full", 0),
+        "The data directory of node {here} is full",
+        "Writes fail with status 503. The remaining space is kept for deletes and for a "
+        "checkpoint of the index.",
     ),
     Rule(
         "RucketGarbageOld",

@@ -138,6 +138,13 @@ RUNBOOKS: Final = {
     ),
     "RucketDeviceNearlyFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
     "RucketDeviceFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
+    "RucketDataDirectoryFull": _runbook(
+        "devices.md#when-a-disk-is-full",
+        "Delete objects, or add space to the disk that holds `storage.data_dir`. Writes resume "
+        "without a restart.",
+        "If writes do not resume, run `rucket admin job list`. Resume the `checkpoints` job if it "
+        "is paused. If it is held, the list shows how much space it needs.",
+    ),
     "RucketGarbageOld": _runbook(
         "jobs.md#causes-of-delay",
         "Run `rucket admin job list`. If the `garbage` job is paused, resume it. If it is "

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.ports.tasks import Tasks
+    from rucket.store.space_reclaimer import SpaceReclaimer
 
 INTERVAL_S: Final = 5.0
 SYNC_AFTER_S: Final = 0.5
@@ -52,7 +53,10 @@ class FlushableStore(Protocol):
 
 
 async def run_index_flusher(
-    store: FlushableStore, tasks: Tasks, shrink_wal: Callable[[], bool] = lambda: False
+    store: FlushableStore,
+    tasks: Tasks,
+    shrink_wal: Callable[[], bool] = lambda: False,
+    reclaimer: SpaceReclaimer | None = None,
 ) -> NoReturn:
     """Runs forever, flushing the index whenever a flush is due.
 
@@ -62,14 +66,20 @@ async def run_index_flusher(
 
     Args:
         shrink_wal: Called after each flush. Returns whether an idle index needs another flush.
+        reclaimer: Requests further flushes to free disk space.
     """
     durable, waited_s, has_free_space = 0, INTERVAL_S, True
     while True:
         await tasks.sleep(CHECK_INTERVAL_S)
         waited_s += CHECK_INTERVAL_S
         applied = store.applied_sequence_number
-        if store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and applied != durable):
+        is_due = store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and applied != durable)
+        if reclaimer is not None:
+            is_due |= await reclaimer.is_flush_due(applied)
+        if is_due:
             has_free_space = await try_flush(store, is_already_logged=not has_free_space)
+            if has_free_space and reclaimer is not None:
+                reclaimer.shrink_index()
             if has_free_space and not shrink_wal():
                 durable = applied
             waited_s = 0.0

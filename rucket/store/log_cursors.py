@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.ports.disk import Disk
+    from rucket.store.space_budget import SpaceBudget
     from rucket.store.wal.wal import Wal
 
 LOG_CURSOR_FORMAT_VERSION = 1
@@ -96,7 +97,7 @@ class CursorLogRetention:
             stalled consumer cannot fill the disk.
     """
 
-    def __init__(self, cursors: LogCursors, log: Wal, backlog_bytes_max: int) -> None:
+    def __init__(self, cursors: LogCursors, log: MeasuredLog, backlog_bytes_max: int) -> None:
         self._cursors = cursors
         self._log = log
         self._backlog_bytes_max = backlog_bytes_max
@@ -138,6 +139,23 @@ class MeasuredLog(Protocol):
     def oldest_record_within(self, size_bytes: int, /) -> int:
         """Returns the first record to keep if about `size_bytes` of the log are kept."""
         ...
+
+
+class BacklogLimit:
+    """A view of the WAL that reduces the consumers' backlog limits to what the disk can afford.
+
+    Args:
+        measure: Returns the budget of the disk. This call blocks.
+    """
+
+    def __init__(self, log: Wal, measure: Callable[[], SpaceBudget]) -> None:
+        self._log = log
+        self._measure = measure
+
+    def oldest_record_within(self, size_bytes: int, /) -> int:
+        """See `MeasuredLog.oldest_record_within`."""
+        affordable_bytes = self._measure().backlog_bytes_max(self._log.size_bytes())
+        return self._log.oldest_record_within(min(size_bytes, affordable_bytes))
 
 
 class StreamLogRetention:

@@ -147,7 +147,8 @@ class CheckpointSource:
             raise CorruptionError(
                 "the write-ahead log",
                 f"the records before number {log.first_sequence_number} are missing, and no "
-                "checkpoint covers them. Restore a backup",
+                "checkpoint covers them. Restore a backup. If the index is intact, you can "
+                "instead run `rucket repair accept-index`",
             )
         clear_rows(transaction)
 

@@ -1,13 +1,7 @@
 """Reserves disk space so that data can still be deleted when the disk is full.
 
-A delete needs some space, for a WAL record and index pages, before it frees any. Writes that grow
-the store are therefore refused early::
-
-    free space     permitted writes
-    ≥ 2 reserves   new blobs, full-size WAL segments, checkpoints
-    ≥ 1 reserve    commands that store data
-    less           deletes, while any space remains
-    none           deletes, after the reserve file has been released
+A delete needs some space, for a WAL record and index pages, before it frees any. Commands that
+store data are therefore refused early, as `rucket.store.space_budget` describes.
 
 The reserve file protects against another program filling the disk. While the file is absent, only
 deletes are accepted. The file is recreated as soon as the free space reaches twice its size.
@@ -19,47 +13,32 @@ from __future__ import annotations
 import logging
 import posixpath
 from contextlib import closing, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import DeviceError, OperatingError, StorageFullError
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.ports.disk import Disk
     from rucket.ports.tasks import Tasks
 
 RESERVE_NAME: Final = "reserve"
-RESERVE_BYTES_MAX: Final = 64 * 1024 * 1024
 CHECK_INTERVAL_S: Final = 0.25
-
-_CAPACITY_DIVISOR: Final = 16
-"""On a small disk, the reserve is 1/16 of the capacity."""
 
 _logger = logging.getLogger(__name__)
 
 
-def reserve_bytes(capacity_bytes: int) -> int:
-    """Returns the size of the reserve for a disk of the given capacity."""
-    return min(RESERVE_BYTES_MAX, capacity_bytes // _CAPACITY_DIVISOR)
-
-
-def free_beyond_reserve(disk: Disk, path: str) -> int:
-    """Returns the space available for growing the store. Negative if only deletes are allowed.
-
-    Raises:
-        FileNotFoundError: The directory does not exist.
-        DeviceError: The free space cannot be determined.
-    """
-    return disk.free_bytes(path) - 2 * reserve_bytes(disk.capacity_bytes(path))
-
-
-def has_free_space(disk: Disk, directory: str) -> bool:
+def has_free_space(measure: Callable[[], SpaceBudget], directory: str) -> bool:
     """Returns whether the disk of a data directory has space for commands that store data.
 
     Raises:
         DeviceError: The free space cannot be determined.
     """
     try:
-        return disk.free_bytes(directory) >= reserve_bytes(disk.capacity_bytes(directory))
+        return measure().allows(Purpose.METADATA)
     except FileNotFoundError as error:
         raise DeviceError(f"{directory} is missing: is its disk mounted?") from error
 
@@ -67,13 +46,19 @@ def has_free_space(disk: Disk, directory: str) -> bool:
 class Reserve:
     """The reserve on the disk that holds the WAL and the index. Its methods may block briefly.
 
+    Args:
+        measure: Returns the budget of the disk. By default, no space is held for a checkpoint.
+
     Attributes:
         has_free_space: Whether commands that store data are accepted, as of the last call to
             `check`.
     """
 
-    def __init__(self, disk: Disk, directory: str) -> None:
+    def __init__(
+        self, disk: Disk, directory: str, measure: Callable[[], SpaceBudget] | None = None
+    ) -> None:
         self._disk = disk
+        self._measure = measure or partial(SpaceBudget.measure, disk, directory)
         self._directory = directory
         self._path = posixpath.join(directory, RESERVE_NAME)
         self._is_allocated = False
@@ -86,40 +71,55 @@ class Reserve:
             self.has_free_space = self._poll()
         except StorageFullError:
             self.has_free_space = False
-        except (DeviceError, FileNotFoundError):
+        except (OperatingError, FileNotFoundError):
             self.has_free_space = True  # The next write will hit the error and report it.
         if had_free_space and not self.has_free_space:
             _logger.error(
                 "the disk that holds %s is full. Writes fail with 503 until space is freed. "
                 "Clients can still read objects, delete objects and abort uploads. Lifecycle "
-                "rules also keep working",
+                "rules also keep working. Any free space that remains is kept for deletes and for "
+                "a checkpoint of the index",
                 self._directory,
             )
         elif not had_free_space and self.has_free_space:
             _logger.warning("the disk that holds %s has free space again", self._directory)
 
     def _poll(self) -> bool:
-        free_bytes = self._disk.free_bytes(self._directory)
-        size_bytes = reserve_bytes(self._disk.capacity_bytes(self._directory))
+        budget = self._measure()
+        size_bytes = budget.reserve_bytes
         if not self._file_exists():
-            if free_bytes < 2 * size_bytes:
+            if budget.free_bytes < 2 * size_bytes:
                 return False
             self._create_file(size_bytes)
             self._is_allocated = True
-            free_bytes -= size_bytes
-        elif not self._is_allocated and free_bytes >= size_bytes:
+            return budget.allows(Purpose.METADATA, size_bytes)
+        if not self._is_allocated and budget.free_bytes >= size_bytes:
             self._allocate_existing_file(size_bytes)
             self._is_allocated = True
-            free_bytes = self._disk.free_bytes(self._directory)
-        return free_bytes >= size_bytes
+            budget = self._measure()
+        return budget.allows(Purpose.METADATA)
 
     def _allocate_existing_file(self, size_bytes: int) -> None:
-        """Fills any holes, which tools such as `rsync --sparse` leave in a copy of the file."""
+        """Fills any holes, which tools such as `rsync --sparse` leave in a copy of the file.
+
+        A file that was created for a much larger reserve is replaced.
+        """
         try:
             with closing(self._disk.open(self._path, writable=True)) as file:
-                file.occupy(size_bytes)
+                is_oversized = file.size_bytes() > size_bytes + size_bytes // 4
+                if not is_oversized:
+                    file.occupy(size_bytes)
         except DeviceError:
             self._disk.remove(self._path)  # The next check creates a new file.
+            return
+        if is_oversized:
+            self._disk.remove(self._path)
+            self._create_file(size_bytes)
+
+    def is_used_up(self) -> bool:
+        """Returns whether deletes have used the reserve file and half of the space that it held."""
+        budget = SpaceBudget.measure(self._disk, self._directory)
+        return budget.free_bytes < budget.reserve_bytes // 2 and not self._file_exists()
 
     def _file_exists(self) -> bool:
         try:
@@ -153,13 +153,15 @@ class Reserve:
     def release_for_start(self) -> None:
         """Releases the reserve if the disk is nearly full, so that startup can create its files."""
         with suppress(OperatingError, FileNotFoundError):
-            capacity_bytes = self._disk.capacity_bytes(self._directory)
-            if self._disk.free_bytes(self._directory) < reserve_bytes(capacity_bytes):
+            if not SpaceBudget.measure(self._disk, self._directory).allows(Purpose.METADATA):
                 self.release()
 
 
-async def watch_reserve(reserve: Reserve, tasks: Tasks) -> NoReturn:
-    """Runs forever, checking the reserve periodically."""
+async def watch_reserve(
+    reserve: Reserve, tasks: Tasks, report: Callable[[bool], None] = lambda _: None
+) -> NoReturn:
+    """Runs forever, checking the reserve periodically and reporting whether the disk is full."""
     while True:
         await tasks.run_blocking(reserve.check)
+        report(not reserve.has_free_space)
         await tasks.sleep(CHECK_INTERVAL_S)

@@ -70,8 +70,7 @@ class SimulatedResources(JobResources):
 
     @override
     def index_size_bytes(self) -> int:
-        """Counts one byte per row, because the log's thresholds are scaled down too."""
-        return sum(len(rows.keys) for rows in self._world.machine.index_file.tables.values())
+        return self._world.index_size_bytes()
 
     @override
     def pace_checkpoints(self, throttle: Throttle) -> Callable[[int], None]:

@@ -417,7 +417,7 @@ class World:
             SimulatedRandom(self.scheduler, process.name),
             segment_size_bytes=self.settings.log_segment_size_bytes,
         )
-        reserve = Reserve(self.machine.device.attach(process), _DATA_DIR)
+        reserve = self._new_reserve(process)
         store = Store(
             self.settings.wrap_log(WitnessedLog(wal, self.witness)),
             self.settings.wrap_index(
@@ -425,7 +425,7 @@ class World:
             ),
             tasks,
             self.machine.clock,
-            self._log_users(process, wal),
+            self._log_users(process, wal, reserve),
             reserve=reserve,
         )
         await tasks.run_blocking(wal.open)
@@ -440,11 +440,18 @@ class World:
         await CommitServer(store, self.network.attach(process)).listen(NODE_ENDPOINT)
         self._node_is_ready()
 
+    def index_size_bytes(self) -> int:
+        """Counts one byte per row, because the log's thresholds are scaled down too."""
+        return sum(len(rows.keys) for rows in self.machine.index_file.tables.values())
+
     def _timestamp_clock(self) -> Clock:
         """The clock from which the log takes its timestamps."""
         return self.machine.clock
 
-    def _log_users(self, process: Process, wal: Wal) -> list[LogRetention]:
+    def _new_reserve(self, process: Process) -> Reserve:
+        return Reserve(self.machine.device.attach(process), _DATA_DIR)
+
+    def _log_users(self, process: Process, wal: Wal, _reserve: Reserve) -> list[LogRetention]:
         """Checkpoints retain nothing here, so that consumers meet a truncated log more often."""
         if not self.settings.keeps_log_for_consumers:
             return []

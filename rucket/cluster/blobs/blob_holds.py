@@ -25,6 +25,9 @@ HOLDERS_INCOMPLETE: Final = Hold(
 DEVICE_UNREADABLE: Final = Hold(
     HoldReason.DEVICE_BLOCKED, "a local device that may have some missing blobs cannot be read"
 )
+LOW_SPACE: Final = Hold(
+    HoldReason.LOW_SPACE, "the remaining disk space of this node is kept for clients"
+)
 REPLACEMENT_FAILED: Final = Hold(
     HoldReason.FAILING, "a damaged blob could not be replaced with data from the other nodes"
 )

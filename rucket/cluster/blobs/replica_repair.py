@@ -32,6 +32,7 @@ from __future__ import annotations
 
 import itertools
 import logging
+import math
 from collections import deque
 from contextlib import nullcontext
 from dataclasses import dataclass, field
@@ -141,6 +142,7 @@ class RepairPorts:
         lock: Protects the state that transfers share. Required if several threads run transfers.
         on_replaced: Takes the damaged copy of a blob out of use, once its replacement is durable.
         on_unrecoverable: Receives each blob that the reachable nodes may be unable to supply.
+        available_bytes: Returns how much the space budget allows repair to write.
     """
 
     local: ReplicaStore
@@ -154,6 +156,7 @@ class RepairPorts:
     lock: Lock = field(default_factory=nullcontext)
     on_replaced: Callable[[BlobId], None] = lambda _: None
     on_unrecoverable: Callable[[BlobId], None] = lambda _: None
+    available_bytes: Callable[[], float] = lambda: math.inf
 
 
 class ReplicaRepairer:
@@ -658,6 +661,9 @@ class ReplicaRepairer:
                 by_group[group] = self._fetcher.likely_sources(blob_id) if is_local else []
             if self._missing[blob_id].size_bytes <= CHUNK_SIZE_BYTES:
                 sources[blob_id] = by_group[group]
+        sizes = (self._missing[each].size_bytes or CHUNK_SIZE_BYTES for each in sources)
+        if sources and sum(sizes) > self._ports.available_bytes():
+            return  # The census decides about each blob.
         for cost_bytes in self._fetcher.fetch_batches(sources, self._record_stored):
             self._report_if_due()
             yield cost_bytes
@@ -672,6 +678,7 @@ class ReplicaRepairer:
                 fetchable.append(census)
             else:
                 self._record_tried(census.blob_id)
+        fetchable = self._within_budget(fetchable)
         self._report_missing()
         batch_size_max = (
             BLOBS_PER_CENSUS if self._fetcher.supports_batches else PARALLEL_FETCHES_MAX
@@ -684,6 +691,24 @@ class ReplicaRepairer:
             yield from self._transfer([each for each in level if each.blob_id in self._missing])
             if self._is_outdated(unreachable):
                 return
+
+    def _within_budget(self, censuses: Sequence[Census]) -> list[Census]:
+        """Returns the blobs that fit into the space budget, and holds the remaining blobs.
+
+        A blob that one more failure would destroy may use the space of clients. So may the
+        replacement of a damaged file, which frees that file.
+        """
+        available_bytes = self._ports.available_bytes() if censuses else 0
+        allowed = []
+        for census in sorted(censuses, key=lambda each: each.spare_count):
+            is_exempt = census.spare_count == 0 or census.blob_id in self._damaged
+            if is_exempt or census.size_bytes <= available_bytes:
+                available_bytes -= census.size_bytes
+                allowed.append(census)
+            else:
+                self._pass_holds[blob_holds.LOW_SPACE] = None
+                self._record_tried(census.blob_id)
+        return allowed
 
     def _take_census(self, blob_ids: Sequence[BlobId]) -> Generator[int, None, list[Census]]:
         """Finds out which nodes have each blob.

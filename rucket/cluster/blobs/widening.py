@@ -7,12 +7,13 @@ while.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rucket.cluster.capacity import is_wider
 from rucket.cluster.erasure import Profile
-from rucket.model.errors import DeviceError
+from rucket.cluster.fullness import has_majority_with_space, peer_budgets
 from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,11 +23,6 @@ if TYPE_CHECKING:
     from rucket.model.records import Extent
     from rucket.ports.clock import Clock
     from rucket.ports.replicas import DiskUsage
-
-_FILL_MAX: Final = 0.85
-"""Blobs are re-encoded with more fragments only while no node exceeds this fill level, because the
-old and the new blob both use space until garbage collection.
-"""
 
 
 class WideningPolicy:
@@ -82,10 +78,10 @@ class WideningPolicy:
         current = None if coding is None else Profile(*coding)
         return is_wider(wanted, current, self._map.policy.replica_count)
 
-    def has_capacity(self) -> bool:
+    def has_capacity(self, *, is_at_risk: bool) -> bool:
         """See `Widening.has_capacity`."""
-        try:
-            usages = [self._local_usage(), *(peer.disk_usage() for peer in self._members.peers)]
-        except DeviceError:
-            return False
-        return all(usage.used_bytes <= _FILL_MAX * usage.size_bytes for usage in usages)
+        nodes = [SpaceBudget.of_usage(*self._local_usage()), *peer_budgets(self._members)]
+        if is_at_risk:
+            reachable = [each for each in nodes if each is not None]
+            return has_majority_with_space(reachable, Purpose.REPAIR)
+        return all(each is not None and each.allows(Purpose.BACKGROUND) for each in nodes)

@@ -17,6 +17,7 @@ from rucket.cluster.log.disk_speed import DiskSpeed
 from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.model import layout
 from rucket.model.errors import CorruptionError, OperatingError
+from rucket.store.space_budget import SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +33,6 @@ RAFT_LOG_SIZE_BYTES_MAX: Final = 64 * 1024 * 1024
 WAL.
 """
 
-_DISK_FRACTION_MAX: Final = 1 / 8
 _SMALL_DISK_SIZE_BYTES_MIN: Final = 16 * 1024 * 1024
 """A small disk retains less Raft log, but always enough to contain two summary records."""
 
@@ -85,7 +85,7 @@ class RaftLogStorage:
             self._load(last)
         except (CorruptionError, RolledBackStateError) as error:
             self._quarantine_and_reset(error)
-        share_bytes = int(self._disk.capacity_bytes(self._directory) * _DISK_FRACTION_MAX)
+        share_bytes = 2 * SpaceBudget.measure(self._disk, self._directory).working_bytes
         self._size_bytes_max = min(
             RAFT_LOG_SIZE_BYTES_MAX, max(share_bytes, _SMALL_DISK_SIZE_BYTES_MIN)
         )

@@ -26,6 +26,7 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
+from rucket.daemon.wiring.checkpoints import data_directory_budget, index_rows_bytes, metadata_space
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import event_loop_index, remote_index, thread_safe_index
 from rucket.daemon.wiring.regions import build_peers, connect_regions
@@ -82,17 +83,23 @@ from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICA
 from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
 from rucket.store.checkpoints.files import list_checkpoints
-from rucket.store.checkpoints.retention import CheckpointLogRetention
+from rucket.store.checkpoints.retention import BudgetedLogRetention
 from rucket.store.index import prefetching
 from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.index.offloading_reader import OffloadingIndexReader
 from rucket.store.index.replacement import finish_replacement
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
+from rucket.store.log_cursors import (
+    BacklogLimit,
+    CursorLogRetention,
+    LogCursors,
+    StreamLogRetention,
+)
 from rucket.store.read_lease import ReadLease
 from rucket.store.rebuilding import CheckpointSource
 from rucket.store.reserve import Reserve, has_free_space
+from rucket.store.space_reclaimer import SpaceReclaimer
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode
 from rucket.store.wal.reader import log_extent
@@ -146,6 +153,7 @@ class NodeParts:
     member: ReplicatedLogParts | None
     reserve: Reserve
     shrink_index_wal: Callable[[], bool]
+    reclaimer: SpaceReclaimer
 
     def install_snapshot(self) -> None:
         """Replaces the log and the index with a pending snapshot from another node, if any.
@@ -247,7 +255,8 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
     """
     disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
     directory = settings.storage.directory
-    reserve = Reserve(disk, directory.root)
+    space = metadata_space(disk, directory, lambda: sqlite_index.rows_bytes)
+    reserve = Reserve(disk, directory.root, space.budget)
     reserve.release_for_start()
     directory.prepare(clock, random, finalizes_upgrades=settings.storage.finalizes_upgrades)
     formats = FormatUpgrader(directory)
@@ -269,17 +278,29 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         segment_age_s=settings.storage.wal.segment_age_s,
         sync=SYNC_ON_REQUEST if cluster.is_enabled else sync,
         observer=WalMetrics(),
+        # A single server releases the reserve only for deletes, but a node cannot refuse a record.
+        free_space=reserve.release if cluster.is_enabled else lambda: False,
     )
+    backlog = BacklogLimit(log, space.budget)
     streams = StreamLogRetention(
         partial(SqliteIndexReader, directory.index),
-        log,
+        backlog,
         settings.storage.wal.stream_backlog_bytes_max,
         backlog_overrides(settings),
     )
     member, lease = None, ReadLease(row_versions.lease)
     if cluster.is_enabled:
         member = build_member_log(
-            cluster, directory, log, disk, tasks, clock, random, lease, streams.first_needed
+            cluster,
+            directory,
+            log,
+            disk,
+            tasks,
+            clock,
+            random,
+            lease,
+            streams.first_needed,
+            reserve.release,
         )
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):
@@ -293,8 +314,8 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         tasks,
         clock,
         [
-            CheckpointLogRetention(disk, directory.checkpoints),
-            CursorLogRetention(cursors, log, settings.events.backlog_bytes_max),
+            BudgetedLogRetention(space, lambda: log.synced_sequence_number, reserve.is_used_up),
+            CursorLogRetention(cursors, backlog, settings.events.backlog_bytes_max),
             streams,
         ],
         CheckpointSource(disk, directory.checkpoints) if has_deferred_sync else None,
@@ -320,6 +341,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         member=member,
         reserve=reserve,
         shrink_index_wal=sqlite_index.shrink_wal,
+        reclaimer=SpaceReclaimer(space, sqlite_index, tasks),
     )
 
 
@@ -356,7 +378,11 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
         is_device_full=is_full,
         fragments=settings.cluster.redundancy.fragments,
         fragments_from_bytes=settings.cluster.redundancy.fragments_from_bytes,
-        has_free_space=partial(has_free_space, OsDisk(), directory.root),
+        has_free_space=partial(
+            has_free_space,
+            data_directory_budget(settings, OsDisk(), partial(index_rows_bytes, directory.index)),
+            directory.root,
+        ),
         has_declared_state=DECLARATIONS.allows_readiness,
         is_full_unlike_peers=None
         if cluster is None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -12,15 +13,21 @@ from rucket.jobs.throttle import Pacer
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
 from rucket.runtime.system import SystemClock
+from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.store.checkpoints.retention import CheckpointManager
-from rucket.store.wal.reader import log_bytes_after, log_start
+from rucket.store.index.sqlite_index import SqliteIndexReader
+from rucket.store.space_budget import SpaceBudget
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.datadir.data_directory import DataDirectory
     from rucket.jobs.runner import Job
     from rucket.jobs.throttle import Throttle
     from rucket.ports.commits import Commits
+    from rucket.ports.disk import Disk
 
 INDEX_WAL_BYTES_MAX: Final = 512 * 1024 * 1024
 _WAL_SUFFIX: Final = "-wal"
@@ -36,6 +43,29 @@ def file_size_bytes(path: str) -> int:
         return os.stat(path).st_size  # noqa: PTH116 -- the path is already a string
     except OSError:
         return 0
+
+
+def index_rows_bytes(path: str) -> int:
+    """Returns the size of an index without its free pages. Thread-safe and blocking."""
+    with closing(SqliteIndexReader(path)) as index:
+        return index.disk_usage().rows_bytes
+
+
+def metadata_space(
+    disk: Disk, directory: DataDirectory, rows_bytes: Callable[[], int]
+) -> MetadataSpace:
+    """Builds the space budget of a data directory."""
+    return MetadataSpace(disk, directory.root, directory.log, directory.checkpoints, rows_bytes)
+
+
+def data_directory_budget(
+    settings: Settings, disk: Disk, rows_bytes: Callable[[], int]
+) -> Callable[[], SpaceBudget]:
+    """Returns the blocking function that measures the budget of the data directory."""
+    directory = settings.storage.directory
+    if settings.database.is_enabled:  # The node writes no checkpoints.
+        return partial(SpaceBudget.measure, disk, directory.root)
+    return metadata_space(disk, directory, rows_bytes).budget
 
 
 class CheckpointThrottle:
@@ -77,11 +107,9 @@ def build_checkpoints(
         wal.checkpoint_log_bytes,
         CheckpointManager(disk, directory.checkpoints, index, pace),
         index,
-        partial(log_bytes_after, disk, directory.log),
-        resources.index_size_bytes,
+        metadata_space(disk, directory, resources.index_size_bytes),
         commits,
         tasks,
         resources.host.clock,
         CheckpointMetrics(),
-        partial(log_start, disk, directory.log),
     ).job()

@@ -96,7 +96,7 @@ class JobResources(ExitStack):
 
     @abstractmethod
     def index_size_bytes(self) -> int:
-        """Returns the size of the index. This call blocks."""
+        """Returns the size of the index without its free pages. This call blocks."""
 
     @abstractmethod
     def pace_checkpoints(self, throttle: Throttle) -> Callable[[int], None]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.cluster.refetch_space import RefetchSpace
+from rucket.daemon.wiring.checkpoints import data_directory_budget
 from rucket.jobs.regions.refetch.fetcher import CONCURRENCY, RefetchJob
 from rucket.jobs.regions.refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
 from rucket.jobs.regions.refetch.watch import LossWatch
@@ -28,6 +30,9 @@ def build_refetch(
     bandwidth = Throttle(context.clock, resources.threads, settings.geo.max_bytes_per_s)
     transfers = resources.create_tasks(CONCURRENCY, is_awaited=False)
     sources = DataSources(context, transfers, peers, bandwidth.pause_s)
+    members = None if ports.cluster is None else ports.cluster.members
+    data_directory = data_directory_budget(settings, resources.disk, resources.index_size_bytes)
+    space = RefetchSpace(devices.blobs.budgets, data_directory, members, context.clock)
     readers = resources.create_tasks(3)
 
     def describe_devices() -> str:
@@ -37,7 +42,7 @@ def build_refetch(
         return f"{lost} {len(devices.forgotten)}"
 
     jobs = [
-        RefetchJob(context, VersionFetcher(context, sources), metrics).job(),
+        RefetchJob(context, VersionFetcher(context, sources, space.claim), metrics).job(),
         SuspectSearch(context, readers).job(),
         PresenceCheck(context, readers).job(),
         DigestCheck(context, readers, throttle).job(),

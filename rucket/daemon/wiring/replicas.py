@@ -10,6 +10,7 @@
 
 from __future__ import annotations
 
+import math
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
@@ -62,6 +63,7 @@ from rucket.runtime.system_threads import SystemThreads
 from rucket.service.peer_deletions import permit_peer_deletion
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.log_cursors import LogCursors
+from rucket.store.space_budget import Purpose
 from rucket.wire.internode.link_server import MEMORY_BYTES_MAX, LinkService
 from rucket.wire.internode.replica_server import ReplicaApp
 
@@ -88,6 +90,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import ReplicaStore
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
+    from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.watermark_files import WatermarkFiles
 
 _SPAN_NAME: Final = "answer node"
@@ -267,9 +270,15 @@ class ReplicaParts:
     metrics: RepairMetrics
 
 
+def _repair_space_bytes(local: NodeBlobs) -> float:
+    """Without a usable device, there is no limit, so that the write reports the cause."""
+    budgets = local.budgets().values()
+    return max((each.available_bytes(Purpose.REPAIR) for each in budgets), default=math.inf)
+
+
 def build_replica_repair(
     settings: Settings,
-    local: ReplicaStore,
+    local: NodeBlobs,
     members: Members,
     tasks: Tasks,
     throttle: Throttle,
@@ -303,6 +312,7 @@ def build_replica_repair(
         lock=resources.threads.lock(),
         on_replaced=on_replaced,
         on_unrecoverable=on_unrecoverable,
+        available_bytes=partial(_repair_space_bytes, local),
     )
     repairer = ReplicaRepairer(ports)
     scanned = open_node_devices(

@@ -128,6 +128,7 @@ def build_member_log(
     random: Random,
     lease: ReadLease,
     first_undelivered: Callable[[], int | None],
+    release_reserve: Callable[[], bool],
 ) -> ReplicatedLogParts:
     """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
@@ -138,7 +139,7 @@ def build_member_log(
     paths = SnapshotPaths(directory.incoming_snapshot, directory.checkpoints, directory.log)
 
     def create_raft_log() -> Wal:
-        return Wal(disk, directory.raft_log, tasks, clock, random)
+        return Wal(disk, directory.raft_log, tasks, clock, random, free_space=release_reserve)
 
     ports = ReplicatedLogPorts(
         disk,

@@ -50,7 +50,7 @@ from rucket.store.blobs.listing import Pager, merge_groups, merge_walks, read_ah
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.placement import Candidate, DeviceShare, ReplicaSpread, choose_device
-from rucket.store.reserve import free_beyond_reserve, reserve_bytes
+from rucket.store.space_budget import Purpose, SpaceBudget, reserved_space_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -86,8 +86,9 @@ def replica_space_bytes(free_bytes: int, capacity_bytes: int) -> int:
     Half a reserve is held back for the replicas that peers send before they learn that the device
     is full.
     """
-    reserve = reserve_bytes(capacity_bytes)
-    return advertised_bytes(free_bytes - max(2 * reserve, REPLICA_HEADROOM_BYTES) - reserve // 2)
+    budget = SpaceBudget(free_bytes, capacity_bytes)
+    space_bytes = min(budget.available_bytes(Purpose.DATA), free_bytes - REPLICA_HEADROOM_BYTES)
+    return advertised_bytes(space_bytes - budget.reserve_bytes // 2)
 
 
 class AdoptingBlobs(DeviceBlobStore, Protocol):
@@ -358,14 +359,19 @@ class NodeBlobs(Blobs):
 
     def replica_space_bytes(self) -> int:
         """See `ReplicaStore.replica_space_bytes`."""
-        disk, space_bytes = self._disk, 0
-        usable = [number for number in self._devices if not self._refuses_writes(number)]
+        budgets = self.budgets().values()
+        spaces = (replica_space_bytes(each.free_bytes, each.capacity_bytes) for each in budgets)
+        return max(spaces, default=0)
+
+    def budgets(self, storage_class: str | None = None) -> dict[int, SpaceBudget]:
+        """Returns the budget of each writable device, or of those that serve a storage class."""
+        numbers = self._devices if storage_class is None else self._devices_serving(storage_class)
+        usable = [number for number in sorted(numbers) if not self._refuses_writes(number)]
+        budgets = {}
         for number in [each for each in usable if not self._is_unresponsive(each)] or usable:
-            path = self._devices[number].path
             with contextlib.suppress(DeviceError, FileNotFoundError):
-                found = replica_space_bytes(disk.free_bytes(path), disk.capacity_bytes(path))
-                space_bytes = max(space_bytes, found)
-        return space_bytes
+                budgets[number] = SpaceBudget.measure(self._disk, self._devices[number].path)
+        return budgets
 
     def lost_devices(self) -> frozenset[int]:
         """See `ReplicaStore.lost_devices`."""
@@ -713,8 +719,9 @@ class NodeBlobs(Blobs):
             path = self._devices[number].path
             self._full_devices.discard(number)
             try:
-                free_bytes = self._disk.free_bytes(path)
-                if free_beyond_reserve(self._disk, path) < 0:
+                budget = SpaceBudget.measure(self._disk, path)
+                free_bytes = budget.free_bytes
+                if not budget.allows(Purpose.DATA):
                     self._full_devices.add(number)
             except (DeviceError, FileNotFoundError):
                 free_bytes = 0  # `create` will hit the same error and report it.
@@ -731,11 +738,7 @@ class NodeBlobs(Blobs):
         """
         self._cached_free_bytes(number)
         if number in self._full_devices:
-            path = self._devices[number].path
-            raise StorageFullError(
-                f"{path}: the disk is almost full, and the remaining space is reserved for "
-                "deletions"
-            )
+            raise reserved_space_error(self._devices[number].path)
 
     def record_error(self, number: int, error: DeviceError | FileNotFoundError) -> None:
         """Flags a device as failed or lost after a write error, for all processes of the node.

@@ -8,7 +8,7 @@ corrupted it.
 from __future__ import annotations
 
 import posixpath
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -93,26 +93,42 @@ def write_checkpoint(
 
 def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) -> CheckpointFile:
     """Like `write_checkpoint`, but writes to the given `path`."""
+    return publish(disk, write_unpublished(disk, path, snapshot, pace))
+
+
+def write_unpublished(disk: Disk, path: str, snapshot: Snapshot, pace: Pace) -> CheckpointFile:
+    """Writes and syncs the temporary file of the checkpoint at `path`. Call `publish` next."""
     position, hlc = applied_position(snapshot)
     temporary_path = path + TEMPORARY_SUFFIX
     with suppress(FileNotFoundError):
         disk.remove(temporary_path)
     file = disk.create(temporary_path)
+    with _removing_on_error(disk, temporary_path), closing(file):
+        row_count, size_bytes = _write(file, CheckpointHeader(position, hlc), _rows(snapshot), pace)
+        file.sync_data()
+    return CheckpointFile(path, position, hlc, row_count, size_bytes)
+
+
+def publish(
+    disk: Disk, checkpoint: CheckpointFile, check: Callable[[str], None] = lambda _: None
+) -> CheckpointFile:
+    """Durably gives a checkpoint its final name, unless `check` raises for the temporary file."""
+    temporary_path = checkpoint.path + TEMPORARY_SUFFIX
+    with _removing_on_error(disk, temporary_path):
+        check(temporary_path)
+        disk.rename(temporary_path, checkpoint.path)
+    disk.sync_directory(posixpath.dirname(checkpoint.path))
+    return checkpoint
+
+
+@contextmanager
+def _removing_on_error(disk: Disk, path: str) -> Iterator[None]:
     try:
-        try:
-            row_count, size_bytes = _write(
-                file, CheckpointHeader(position, hlc), _rows(snapshot), pace
-            )
-            file.sync_data()
-        finally:
-            file.close()
-        disk.rename(temporary_path, path)
+        yield
     except BaseException:
         with suppress(FileNotFoundError, OperatingError):
-            disk.remove(temporary_path)
+            disk.remove(path)
         raise
-    disk.sync_directory(posixpath.dirname(path))
-    return CheckpointFile(path, position, hlc, row_count, size_bytes)
 
 
 def _rows(snapshot: Snapshot) -> Iterator[list[TableRow]]:

@@ -1,7 +1,8 @@
 """Checkpoint retention. A node keeps two checkpoints, plus all WAL records after the older one.
 
 The index can therefore be rebuilt even if the newer checkpoint turns out to be damaged. A node with
-fewer than two checkpoints keeps its entire WAL.
+fewer than two checkpoints keeps its entire WAL. `rucket.store.checkpoints.metadata_space` decides
+when the disk cannot afford this fallback.
 """
 
 from __future__ import annotations
@@ -12,20 +13,26 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from rucket.model import layout
-from rucket.model.errors import CorruptionError, StorageFullError, UnknownFormatError
+from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import (
+    checkpoint_path,
     list_checkpoints,
     no_pace,
+    publish,
     verify_checkpoint,
-    write_checkpoint,
+    write_unpublished,
 )
 from rucket.store.checkpoints.snapshot_space import guard_space
-from rucket.store.reserve import free_beyond_reserve
+from rucket.store.space_budget import Purpose, SpaceBudget, reserved_space_error
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.ports.disk import Disk
     from rucket.ports.index import IndexReader
     from rucket.store.checkpoints.files import CheckpointFile, Pace
+    from rucket.store.checkpoints.metadata_space import MetadataSpace
 
 RETAINED_COUNT: Final = 2
 DAMAGED_SUFFIX: Final = ".damaged"
@@ -49,6 +56,48 @@ class CheckpointLogRetention:
         if len(checkpoints) < RETAINED_COUNT:
             return 1
         return checkpoints[-RETAINED_COUNT].position + 1
+
+
+class BudgetedLogRetention:
+    """Like `CheckpointLogRetention`, but retains only what the disk can afford.
+
+    Args:
+        synced: Returns the newest record that is durable in the WAL.
+        is_reserve_used_up: Returns whether deletes are about to fail. This call blocks.
+    """
+
+    def __init__(
+        self,
+        space: MetadataSpace,
+        synced: Callable[[], int],
+        is_reserve_used_up: Callable[[], bool],
+    ) -> None:
+        self._space = space
+        self._synced = synced
+        self._is_reserve_used_up = is_reserve_used_up
+        self._with_fallback = CheckpointLogRetention(space.disk, space.checkpoints)
+        self._has_warned = False
+
+    def first_needed(self) -> int | None:
+        """Returns the first record that a rebuild needs, or None if deletes need the space."""
+        usage = self._space.measure()
+        if usage.missing_bytes and self._is_reserve_used_up():
+            if not self._has_warned:
+                _logger.error(
+                    "the disk that holds %s has no space for a checkpoint or for further deletes. "
+                    "Rucket is removing old log records, so the index cannot be rebuilt until the "
+                    "next checkpoint. Delete objects or add disk space",
+                    self._space.root,
+                )
+            self._has_warned = True
+            return None
+        self._has_warned = self._has_warned and bool(usage.missing_bytes)
+        # An older checkpoint keeps its log until the checkpoint job has removed it.
+        if len(usage.checkpoints) == 1 and not self._space.keeps_fallback(usage):
+            position = usage.checkpoints[0].position
+            if position <= self._synced():
+                return position + 1
+        return self._with_fallback.first_needed()
 
 
 def remove_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
@@ -99,28 +148,48 @@ class CheckpointManager:
         """
         self._disk.make_directory(self._directory)
         self._remove_unfinished()
-        pace = guard_space(self._disk, self._index, self._directory, self._check_space_and_pace)
+        pace = guard_space(
+            self._disk, self._index, self._directory, self._check_space_and_pace, Purpose.FREEING
+        )
         with self._index.snapshot() as snapshot:
-            checkpoint = write_checkpoint(self._disk, self._directory, snapshot, pace)
-        self._prune()
+            path = checkpoint_path(self._directory, applied_position(snapshot)[0])
+            written = write_unpublished(self._disk, path, snapshot, pace)
+        # The node may trim its log as soon as the file has its final name.
+        checkpoint = publish(
+            self._disk, written, lambda it: verify_checkpoint(self._disk, it, self._pace)
+        )
+        self._prune(RETAINED_COUNT, verified=path)
         return checkpoint
 
     def _check_space_and_pace(self, size_bytes: int) -> None:
-        if free_beyond_reserve(self._disk, self._directory) < 0:
-            raise StorageFullError(
-                f"{self._directory}: the disk is almost full, and the remaining space is "
-                "reserved for deletions"
-            )
+        if not SpaceBudget.measure(self._disk, self._directory).allows(Purpose.FREEING):
+            raise reserved_space_error(self._directory)
         self._pace(size_bytes)
 
-    def _prune(self) -> None:
-        """Removes old checkpoints once two newer checkpoints have been fully verified."""
-        intact: list[CheckpointFile] = []
-        for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
-            if len(intact) == RETAINED_COUNT:
+    def remove_fallback(self) -> None:
+        """Removes all checkpoints before the newest intact checkpoint.
+
+        The WAL must be durable up to the newest checkpoint.
+        """
+        self._prune(1)
+
+    def remove_unusable(self, log_start: int) -> None:
+        """Removes unfinished checkpoints, and the checkpoints that the WAL no longer continues."""
+        self._disk.make_directory(self._directory)
+        self._remove_unfinished()
+        for checkpoint in list_checkpoints(self._disk, self._directory):
+            if checkpoint.position + 1 < log_start:
                 self._disk.remove(checkpoint.path)
-            elif verify_or_quarantine(self._disk, checkpoint.path, self._pace):
-                intact.append(checkpoint)
+
+    def _prune(self, count: int, verified: str = "") -> None:
+        """Removes old checkpoints once `count` newer checkpoints have been fully verified."""
+        intact_count = 0
+        for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
+            path = checkpoint.path
+            if intact_count == count:
+                self._disk.remove(path)
+            elif path == verified or verify_or_quarantine(self._disk, path, self._pace):
+                intact_count += 1
 
     def _remove_unfinished(self) -> None:
         for name in self._disk.list_directory(self._directory, layout.UNFINISHED_CHECKPOINTS):

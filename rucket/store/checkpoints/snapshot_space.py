@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import StorageFullError
 from rucket.store.checkpoints.files import no_pace
-from rucket.store.reserve import free_beyond_reserve
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from rucket.ports.disk import Disk
@@ -20,12 +20,18 @@ if TYPE_CHECKING:
     from rucket.store.checkpoints.files import Pace
 
 
-def guard_space(disk: Disk, index: IndexReader, destination: str, pace: Pace = no_pace) -> Pace:
+def guard_space(
+    disk: Disk,
+    index: IndexReader,
+    destination: str,
+    pace: Pace = no_pace,
+    purpose: Purpose = Purpose.DATA,
+) -> Pace:
     """Checks that a copy of the index fits into an existing directory.
 
     Returns:
         A callback for `write_checkpoint` that calls `pace`. The callback aborts the copy before
-        SQLite's WAL uses the space that clients need.
+        SQLite's WAL uses more space than the budget allows for `purpose`.
 
     Raises:
         StorageFullError: The destination is too small.
@@ -45,7 +51,7 @@ def guard_space(disk: Disk, index: IndexReader, destination: str, pace: Pace = n
     def check(size_bytes: int) -> None:
         # A full server that accepts no writes must still allow a backup to another disk.
         if (
-            free_beyond_reserve(disk, directory) < 0
+            not SpaceBudget.measure(disk, directory).allows(purpose)
             and _size_bytes(disk, usage.wal_path) > initial_wal_bytes
         ):
             raise StorageFullError(

@@ -16,6 +16,8 @@ a known root page, and a mismatch shows that the schema is damaged.
 
 from __future__ import annotations
 
+import posixpath
+import sys
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING
 
@@ -33,7 +35,9 @@ from rucket.model.errors import (
 from rucket.model.formats import unknown_format
 from rucket.ports.index import Index, IndexDiskUsage, IndexReader, Table
 from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
+from rucket.store.index.free_pages import FreePages
 from rucket.store.index.sqlite_rows import SqliteRows
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -64,6 +68,9 @@ _WAL_FRAME_BYTES = 24 + _PAGE_SIZE_BYTES
 _REWRITE_CHUNK_BYTES = 1024 * 1024
 _RESTART_TIMEOUT_MS = 50
 _PROBLEM_COUNT_MAX = 100
+_COMPACTED_BYTES_MAX = 16 * 1024 * 1024
+"""An index is rewritten only if its rows are this small, because writers wait for the rewrite."""
+_COMPACTION_RATIO_MIN = 4
 _FIRST_ROOT_PAGE = 2
 _ROOT_PAGES_VIEW = "later_tables"
 
@@ -162,7 +169,8 @@ class SqliteIndexReader(IndexReader):
         with _SqliteErrors(path):
             self._connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
             _configure(self._connection, _READER_CACHE_KIB)
-            _check_format(self._connection, path)
+            with self._connection:  # The node may be compacting the index.
+                _check_format(self._connection, path)
             # Newer tables are missing until the node opens the index. Treat them as empty.
             self._connection.execute("PRAGMA temp_store = MEMORY")
             for table in _missing_tables(self._connection):
@@ -217,8 +225,7 @@ class SqliteIndexReader(IndexReader):
     @override
     def disk_usage(self) -> IndexDiskUsage:
         with _SqliteErrors(self._path):
-            pragma = self._connection.pragma
-            page_count = pragma("page_count") - pragma("freelist_count")
+            page_count, _ = _count_pages(self._connection)
         return IndexDiskUsage(page_count * _PAGE_SIZE_BYTES, self._path + "-wal")
 
     def close(self) -> None:
@@ -252,6 +259,9 @@ class SqliteIndex(Index):
             that the WAL can be reset.
         wal_kept_bytes: The size to which `shrink_wal` reduces SQLite's WAL.
 
+    Attributes:
+        rows_bytes: The size without free pages, as of the last call to `count_pages`.
+
     Raises:
         UnknownFormatError: The index was written by a newer version of Rucket.
         CorruptionError: The file is not a Rucket index.
@@ -270,7 +280,11 @@ class SqliteIndex(Index):
         self._wal_reset_threshold_bytes = wal_reset_threshold_bytes
         self._should_restart_wal = False
         self._wal_kept_bytes = wal_kept_bytes
-        self._wal_size_bytes = 0
+        self._wal_size_bytes = self._wal_frame_count = self._wal_stuck_frame_count = 0
+        self._wal_limit_bytes = sys.maxsize
+        self._free_pages = FreePages(path, _PAGE_SIZE_BYTES)
+        self._file: File | None = None
+        self.rows_bytes = 0
         self._is_wal_pinned = False
         self._is_wal_rewritten = False
         self._failure: OperatingError | None = None
@@ -278,6 +292,7 @@ class SqliteIndex(Index):
             self._connect()
             try:
                 self._ensure_schema()
+                self.count_pages()
             except BaseException:
                 self._connection.close()
                 raise
@@ -334,6 +349,9 @@ class SqliteIndex(Index):
     def transaction(self) -> Iterator[SqliteRows]:
         with _SqliteErrors(self._path):
             if self._should_restart_wal:
+                self._restart_wal()
+            elif self._is_wal_over_limit():
+                self._wal_stuck_frame_count = self._wal_frame_count
                 self._restart_wal()
             self._connection.execute("BEGIN IMMEDIATE")
             try:
@@ -443,10 +461,11 @@ class SqliteIndex(Index):
         Returns:
             Whether the WAL was too large, in which case `sync` and this call must be repeated.
         """
-        if self._wal_size_bytes <= self._wal_kept_bytes:
+        kept_bytes = min(self._wal_kept_bytes, 2 * self._wal_limit_bytes)
+        if self._wal_size_bytes <= kept_bytes:
             return False
         if not self._is_wal_pinned:
-            limit_bytes = max(self._wal_kept_bytes, self._wal_size_bytes - _WAL_SHRINK_STEP_BYTES)
+            limit_bytes = max(kept_bytes, self._wal_size_bytes - _WAL_SHRINK_STEP_BYTES)
             self._should_restart_wal = True
             # SQLite applies the limit at the first commit after a restart, even on an idle server.
             with suppress(StorageFullError), self.transaction():
@@ -454,6 +473,97 @@ class SqliteIndex(Index):
                 self._connection.pragma("user_version", INDEX_FORMAT_VERSION)
             self._connection.pragma("journal_size_limit", -1)
         return True
+
+    def limit_wal(self, size_bytes: int) -> None:
+        """Sets the size at which SQLite's WAL is reset, even if writers have to wait."""
+        self._wal_limit_bytes = size_bytes
+        is_needed = size_bytes < _WAL_KEPT_BYTES
+        self._connection.set_wal_hook(self._on_commit if is_needed else None)
+        if not is_needed:
+            self._wal_frame_count = 0
+
+    def _on_commit(self, _connection: apsw.Connection, _name: str, frame_count: int) -> int:
+        if frame_count < self._wal_stuck_frame_count:
+            self._wal_stuck_frame_count = 0
+        self._wal_frame_count = frame_count
+        return apsw.SQLITE_OK
+
+    def _is_wal_over_limit(self) -> bool:
+        """If a snapshot has prevented a reset, the WAL may grow by its limit again."""
+        frame_count = self._wal_frame_count - self._wal_stuck_frame_count
+        return frame_count * _WAL_FRAME_BYTES > self._wal_limit_bytes
+
+    def count_pages(self) -> int:
+        """Updates `rows_bytes`, and returns the size of the free pages that still use space."""
+        with _SqliteErrors(self._path):
+            used_count, free_count = _count_pages(self._connection)
+        self.rows_bytes = used_count * _PAGE_SIZE_BYTES
+        self._free_pages.observe(free_count)
+        released_count = (
+            0 if _is_mostly_free(used_count, free_count) else self._free_pages.released_count
+        )
+        return (free_count - released_count) * _PAGE_SIZE_BYTES
+
+    def release_free_pages(self) -> bool:
+        """Returns the space of some free pages to the file system.
+
+        Call this in the writer's thread, after `sync`. An almost empty index is rewritten, which
+        shortens the file. The free pages of any other index become holes.
+
+        Returns:
+            Whether to repeat `sync` and this call at once. The result is False if a snapshot or a
+            full disk prevents progress.
+
+        Raises:
+            CorruptionError, DeviceError: The index cannot be shrunk. Its rows are unchanged.
+        """
+        try:
+            with _SqliteErrors(self._path):
+                checkpoint = self._connection.wal_checkpoint
+                frames, checkpointed = checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+                if checkpointed < frames:
+                    return False  # An older snapshot may still read the free pages.
+                budget = SpaceBudget.measure(self._disk, posixpath.dirname(self._path))
+                used_count, free_count = _count_pages(self._connection)
+                fits = budget.allows(Purpose.FREEING, used_count * _PAGE_SIZE_BYTES)
+                if not (fits and _is_mostly_free(used_count, free_count)):
+                    return self._punch_free_pages()
+                self._compact()
+                return True  # The next checkpoint truncates the file.
+        except (StorageFullError, apsw.BusyError):
+            return False
+
+    def _punch_free_pages(self) -> bool:
+        """Must directly follow a complete checkpoint, after which no old snapshot is in use."""
+        if self._file is None:
+            # Closing any descriptor of the file would drop SQLite's POSIX locks in this process.
+            self._file = self._disk.open(self._path, writable=True)
+        self._file.sync_data()
+        return self._free_pages.release_some(self._file)
+
+    def _compact(self) -> None:
+        """Replaces the database with a compact copy, in one transaction.
+
+        VACUUM would move the root pages of later tables without updating the view that lists them.
+        """
+        live = self._connection
+        if (problem := live.execute("PRAGMA quick_check(1)").get) != "ok":
+            raise CorruptionError(self._path, problem)  # A copy would hide the damage.
+        tables = dict(live.execute("SELECT name, sql FROM sqlite_schema WHERE type = 'table'"))
+        with closing(apsw.Connection(":memory:")) as copy:
+            copy.pragma("page_size", _PAGE_SIZE_BYTES)
+            with copy:
+                for name in dict.fromkeys([*_original_root_pages(), *tables]):
+                    copy.execute(tables[name])
+                copy.execute(_root_pages_view_sql(_root_pages(copy)))
+                for name in tables:
+                    values = "?, ?" if name == "attachments" else "?, ?, ?"
+                    rows = live.execute(f"SELECT * FROM {name}")  # noqa: S608
+                    copy.executemany(f"INSERT INTO {name} VALUES ({values})", rows)  # noqa: S608
+                copy.pragma("application_id", _APPLICATION_ID)
+                copy.pragma("user_version", INDEX_FORMAT_VERSION)
+            with live.backup("main", copy, "main") as backup:
+                backup.step()
 
     def _restart_wal(self) -> None:
         """Checkpoints the rest of SQLite's WAL, so that the next transaction resets the WAL.
@@ -463,13 +573,31 @@ class SqliteIndex(Index):
         """
         self._should_restart_wal = False
         self._connection.set_busy_timeout(_RESTART_TIMEOUT_MS)
-        with suppress(apsw.BusyError):
+        try:
             self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_RESTART)
-        self._connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
+        except apsw.BusyError:
+            return
+        finally:
+            self._connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
+        self._wal_frame_count = self._wal_stuck_frame_count = 0
 
     @override
     def close(self) -> None:
         self._connection.close()
+        if self._file is not None:
+            self._file.close()
+
+
+def _count_pages(connection: apsw.Connection) -> tuple[int, int]:
+    """Returns the numbers of used and free pages."""
+    query = "SELECT page_count, freelist_count FROM pragma_page_count, pragma_freelist_count"
+    ((page_count, free_count),) = connection.execute(query)
+    return page_count - free_count, free_count
+
+
+def _is_mostly_free(used_count: int, free_count: int) -> bool:
+    is_small = used_count * _PAGE_SIZE_BYTES <= _COMPACTED_BYTES_MAX
+    return is_small and free_count >= _COMPACTION_RATIO_MIN * used_count
 
 
 def _create_table_sql(table: Table, kind: str = "TABLE") -> str:

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket.model import layout
-from rucket.model.errors import OperatingError, StorageFullError
-from rucket.store.reserve import free_beyond_reserve
+from rucket.model.errors import OperatingError
 from rucket.store.small_documents import list_directory_or_empty
+from rucket.store.space_budget import Purpose, SpaceBudget, reserved_space_error
 from rucket.store.wal.frame import (
     BLOCK_SIZE_BYTES,
     SegmentHeader,
@@ -26,11 +26,6 @@ SUFFIX = ".wal"
 _TEMPORARY_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
 _ON_DEMAND_SIZE_BYTES = 4 * 1024 * 1024
-_CAPACITY_DIVISOR = 32
-"""A preallocated segment takes at most 1/32 of the disk, or 4 MiB if that is larger.
-
-A cluster node has two logs, and both of their preallocated segments must fit in the reserved space.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,15 +151,12 @@ class SegmentFiles:
         Raises:
             StorageFullError: Too little space would remain for deletes.
         """
-        share_bytes = round_up_to_block(
-            self._disk.capacity_bytes(self._directory) // _CAPACITY_DIVISOR
-        )
-        size_bytes = min(self._segment_size_bytes, max(share_bytes, _ON_DEMAND_SIZE_BYTES))
-        if free_beyond_reserve(self._disk, self._directory) < size_bytes:
-            raise StorageFullError(
-                f"{self._directory}: the disk is almost full, and the remaining space is "
-                "reserved for deletions"
-            )
+        budget = SpaceBudget.measure(self._disk, self._directory)
+        size_bytes = min(self._segment_size_bytes, round_up_to_block(budget.working_bytes))
+        if budget.is_tight:  # The log is trimmed in whole segments.
+            size_bytes = min(size_bytes, _ON_DEMAND_SIZE_BYTES)
+        if not budget.allows(Purpose.DATA, size_bytes):
+            raise reserved_space_error(self._directory)
         return self._create_spare(size_bytes)
 
     def create_spare(self, needed_bytes: int = 0) -> SpareSegment:

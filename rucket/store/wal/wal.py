@@ -85,6 +85,7 @@ class Wal(Log):
     Args:
         segment_size_bytes: Size of new segments. A segment is enlarged if a batch does not fit.
         segment_age_s: A segment of this age is rolled over at the next write.
+        free_space: Called if a new segment does not fit. Returns whether it has freed any space.
 
     Attributes:
         synced_sequence_number: The newest entry that is known to be durable.
@@ -102,7 +103,9 @@ class Wal(Log):
         segment_age_s: float = math.inf,
         sync: SyncStrategy = ALWAYS,
         observer: WalMetrics | None = None,
+        free_space: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._free_space = free_space
         self._directory = directory
         self._tasks = tasks
         self._clock = clock
@@ -189,7 +192,12 @@ class Wal(Log):
         )
         spare, self._spare = self._spare, None
         if spare is None or spare.size_bytes < BLOCK_SIZE_BYTES + needed_bytes:
-            spare = self._files.create_spare_on_demand(needed_bytes)
+            try:
+                spare = self._files.create_spare_on_demand(needed_bytes)
+            except StorageFullError:
+                if not self._free_space():
+                    raise
+                spare = self._files.create_spare_on_demand(needed_bytes)
         self._files.activate_spare(spare, header)
         if self._file is not None:
             self._file.close()

@@ -20,7 +20,6 @@ from rucket.cluster.members import Members
 from rucket.cluster.placement import ClusterMap
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.membership import failure_detection
-from rucket.daemon.wiring import checkpoints
 from rucket.jobs import garbage
 from rucket.model.errors import DeviceError
 from rucket.net import remote_commits
@@ -32,6 +31,7 @@ from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.mirrors import open_mirrors
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.group_sync import GroupSync
+from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.wire import app
 from rucket.wire.internode import link_server
 from rucket.wire.s3.protocol.put_guard import PutGuard
@@ -269,7 +269,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         NotBackfilledError,
         [
             (snapshot_install, "checkpoint_path", lambda directory, _: f"{directory}/discarded"),
-            (checkpoints, "log_start", lambda *_: 1),
+            (MetadataSpace, "log_start", lambda *_: 1),
         ],
     ),
     "a device is reported as drained too early": PlantedBug(

@@ -22,7 +22,8 @@ _LIMITS = {
     "rucket.jobs.bucket_replication.held_keys.PATIENCE_S": 2.0,
     "rucket.jobs.lifecycle._BLOCKED_POLL_S": 0.5,
     "rucket.store.reserve.CHECK_INTERVAL_S": 2.0,
-    "rucket.store.reserve.RESERVE_BYTES_MAX": 256 * 1024,
+    "rucket.store.space_budget.RESERVE_BYTES_MAX": 256 * 1024,
+    "rucket.store.space_budget.WORKING_BYTES_MIN": 64 * 1024,
     "rucket.store.blobs.node_blobs.REPLICA_HEADROOM_BYTES": 8192,
 }
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import math
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.cluster.log import snapshot_install
-from rucket.daemon.wiring import checkpoints
 from rucket.database.peers import Peers
 from rucket.jobs import key_rotation, lifecycle_holds
 from rucket.jobs.garbage import GarbageCollector
@@ -22,11 +22,17 @@ from rucket.service.identity import user_administration, users
 from rucket.state.commands import MergeBucket
 from rucket.state.grants import ordering
 from rucket.state.master_keys import KeyState
+from rucket.store.checkpoints import metadata_space, retention
+from rucket.store.checkpoints.metadata_space import MetadataSpace
+from rucket.store.reserve import Reserve
+from rucket.store.space_budget import Purpose
+from rucket.store.wal.reader import log_bytes_after
 from rucket.wire.internode import region_server
 from tests.simulation.cluster.claims import FalseClaimError
 from tests.simulation.geo.agreement import RegionsDisagreeError
 from tests.simulation.product.access import RevocationUndoneError
 from tests.simulation.product.deployment import StuckError
+from tests.simulation.product.emptying import StoreStaysFullError
 from tests.simulation.product.liveness import ExpirationStalledError, SpaceNotReturnedError
 from tests.simulation.product.model import BucketRevivedError, ResurrectionError, VersionLostError
 from tests.simulation.product.rotation import LockedOutError
@@ -67,9 +73,26 @@ def _take_unreadable_for_deleted(patch):
         patch(module, "current_content", lambda *_: None)
 
 
+def _checkpoint_like_a_client(patch):
+    """Checkpoints need two reserves, and a log that exceeds the largest size of the index."""
+    index_bytes = 0
+
+    def is_due(space, usage, _applied, log_bytes_min):
+        nonlocal index_bytes
+        index_bytes = max(index_bytes, usage.rows_bytes)
+        position = usage.checkpoints[-1].position if usage.checkpoints else 0
+        return log_bytes_after(space.disk, space.log, position) >= max(log_bytes_min, index_bytes)
+
+    patch(MetadataSpace, "is_checkpoint_due", is_due)
+    patch(MetadataSpace, "keeps_fallback", lambda *_: True)
+    patch(metadata_space, "_checkpoint_bytes", lambda _: 0)
+    patch(retention, "Purpose", SimpleNamespace(FREEING=Purpose.DATA))
+    patch(Reserve, "is_used_up", lambda _: False)
+
+
 def _discard_the_installed_checkpoint(patch):
     patch(snapshot_install, "checkpoint_path", lambda directory, _: f"{directory}/discarded")
-    patch(checkpoints, "log_start", lambda *_: 1)
+    patch(MetadataSpace, "log_start", lambda *_: 1)
 
 
 def _assume_complete_state(patch):
@@ -165,6 +188,9 @@ PLANTED_BUGS = {
     "snapshot_from_before_a_recovery": _EXPIRED_LIVE_VERSION,
     "backup_from_before_a_recovery": _EXPIRED_LIVE_VERSION,
     "other_region_is_full": PlantedBug(_never_collect_garbage, SpaceNotReturnedError, "keeps"),
+    "full_metadata_disk_is_emptied": PlantedBug(
+        _checkpoint_like_a_client, StoreStaysFullError, "has no objects"
+    ),
     "old_snapshot_returns": PlantedBug(_keep_deleted_keys, RevocationUndoneError, "delete-key"),
     "key_rotation_before_a_failover": PlantedBug(_keep_new_keys_pending, LockedOutError, "refuses"),
     "expiration_after_a_database_restart": PlantedBug(

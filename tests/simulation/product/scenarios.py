@@ -22,6 +22,7 @@ from tests.simulation.product import (
     claims,
     damage,
     database_faults,
+    emptying,
     faults,
     liveness,
     old_state,
@@ -396,6 +397,11 @@ async def home_region_is_full(deployment, _workload):
 @_scenario((1, 1), Feature.FULL_DISK)
 async def other_region_is_full(deployment, _workload):
     await liveness.fill_disk(deployment, deployment.regions["eu"])
+
+
+@_scenario((1,))
+async def full_metadata_disk_is_emptied(deployment, _workload):
+    await emptying.fill_and_empty(deployment, deployment.regions["ap"])
 
 
 async def _damage(deployment, workload, fault):

@@ -6,10 +6,13 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from rucket.daemon.clock_watch import ClockWatch, start_guard, trusted_time_file
+from rucket.daemon.wiring.checkpoints import metadata_space
 from rucket.database.history import RolledBackError
 from rucket.runtime.guarded_clock import GuardedClock
 from rucket.service.geo.rejoining import DetachedCommits
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.store.checkpoints.retention import BudgetedLogRetention
+from rucket.store.reserve import Reserve
 from tests.simulation.cluster.cluster import Cluster
 from tests.simulation.cluster.node import Node
 from tests.simulation.cluster.plan import NAMES, Plan
@@ -22,6 +25,7 @@ from tests.simulation.product.disks import BlobVolume, VolumeDisk
 from tests.simulation.world import World
 from tests.simulator.errors import SimulationError
 
+_ROW_OVERHEAD_BYTES = 32
 _BACKLOG_BYTES_MAX = (8 * 1024, 1024**3, 1024**3)
 
 
@@ -109,7 +113,14 @@ class _RegionServer(RegionMixin):
 
 
 class SingleServer(_RegionServer, World):
-    """A region that consists of one server."""
+    """A region that consists of one server.
+
+    Attributes:
+        has_space_budget: whether the node keeps the log for its checkpoints and holds space for
+            them, as a real node does. A change takes effect at the next start.
+    """
+
+    has_space_budget = False
 
     def __init__(self, region, scheduler, prefix):
         super().__init__(
@@ -122,6 +133,35 @@ class SingleServer(_RegionServer, World):
         super()._prepare_devices(process)
         self._guarded_clock = GuardedClock(self.machine.clock)
         start_guard(self._guarded_clock, trusted_time_file(self.directory(process)))
+
+    def index_size_bytes(self):
+        """With a space budget, returns the size that the rows have in a checkpoint."""
+        if not self.has_space_budget:
+            return super().index_size_bytes()
+        return sum(
+            len(key) + len(row.value) + len(row.attachment) + _ROW_OVERHEAD_BYTES
+            for rows in self.machine.index_file.tables.values()
+            for key, row in rows.by_key.items()
+        )
+
+    def _space(self, process):
+        disk = self.machine.device.attach(process)
+        return metadata_space(disk, self.directory(process), self.index_size_bytes)
+
+    def _new_reserve(self, process):
+        if not self.has_space_budget:
+            return super()._new_reserve(process)
+        space = self._space(process)
+        return Reserve(space.disk, space.root, space.budget)
+
+    def _log_users(self, process, wal, reserve):
+        users = super()._log_users(process, wal, reserve)
+        if self.has_space_budget:
+            space = self._space(process)
+            users.append(
+                BudgetedLogRetention(space, lambda: wal.synced_sequence_number, reserve.is_used_up)
+            )
+        return users
 
     def _timestamp_clock(self):
         return self._guarded_clock

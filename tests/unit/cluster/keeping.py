@@ -61,6 +61,7 @@ class Keeping:
             )
         )
         self.first = 1
+        self.available_bytes = 1 << 40
         self.missing = (0, 0)
         self.fetched_bytes: list[int] = []
         self.lost_count = self.backlog = self.unrecoverable_count = 0
@@ -79,6 +80,7 @@ class Keeping:
                 observer=self,
                 clock=self.clock,
                 is_current=lambda: self.is_current,
+                available_bytes=lambda: self.available_bytes,
             )
         )
 

@@ -39,7 +39,11 @@ class RefetchingRegion(Region):
         super().restart()
         context, regions = self.context, self._deployment.regions
         peers = {name: regions[name] for name in context.settings.other_regions}
-        fetcher = VersionFetcher(context, DataSources(context, context.tasks, peers))
+        fetcher = VersionFetcher(
+            context,
+            DataSources(context, context.tasks, peers),
+            self.claim_space,
+        )
         self.watch = LossWatch(context, self, lambda: self.devices)
         self.jobs |= {
             "search": SuspectSearch(context, context.tasks),
@@ -47,6 +51,9 @@ class RefetchingRegion(Region):
             "digests": DigestCheck(context, context.tasks),
             "fetch": RefetchJob(context, fetcher, self),
         }
+
+    def claim_space(self, _storage_class, _size_bytes, _unfinished_bytes):
+        return None
 
     def has_lost(self, region, version_count):
         self.lost[region] = version_count

@@ -266,7 +266,7 @@ def test_widening_finds_a_row_that_appears_behind_the_scan(refitted: _Refitted) 
     widening = SimpleNamespace(
         stable_period=lambda: 1,
         is_too_narrow=lambda extent: extent.blob_id in narrow,
-        has_capacity=lambda: True,
+        has_capacity=lambda **_: True,
     )
     refitted.job = ReencodeJob(world.gateway, refitted, refitted, MIB, widening=widening)
 
@@ -296,3 +296,20 @@ def test_the_governor_lets_several_blobs_be_rewritten_at_once(refitted):
     refitted.run()
     assert refitted.bodies(Table.OBJECTS) == [bodies[:1], bodies[:1], bodies[1:]]
     assert (len(world.blobs.finished), refitted.wide & world.blobs.finished.keys()) == (6, set())
+
+
+def test_reencoding_reports_a_hold_until_there_is_space(refitted):
+    world, has_capacity = refitted.world, [False]
+    world.put_of_blobs("key", [content(5000)])
+    refitted.wide = set(world.blobs.finished)
+    widening = SimpleNamespace(stable_period=lambda: None, has_capacity=lambda **_: has_capacity[0])
+    refitted.job = ReencodeJob(world.gateway, refitted, refitted, MIB, widening=widening)
+
+    refitted.run()
+    assert [each.reason for each in refitted.job.job().holds()] == ["low-space"]
+    assert refitted.wide == world.blobs.finished.keys()
+
+    has_capacity[0] = True
+    world.run(world.tasks.sleep(SCAN_INTERVAL_S_MAX))
+    refitted.run()
+    assert not refitted.job.job().holds()

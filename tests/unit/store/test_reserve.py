@@ -17,7 +17,7 @@ from rucket.state.commands import (
     PutBucketConfiguration,
 )
 from rucket.state.space_use import consumes_space
-from rucket.store.reserve import RESERVE_NAME, Reserve, free_beyond_reserve
+from rucket.store.reserve import RESERVE_NAME, Reserve
 from tests.simulator.breakable_disk import BreakableDisk
 
 if TYPE_CHECKING:
@@ -84,12 +84,6 @@ def test_a_start_takes_the_reserve_only_where_it_may_need_it(tmp_path: Path) -> 
     disk.free[str(tmp_path)] = 0
     reserve.release_for_start()
     assert not (tmp_path / RESERVE_NAME).exists()
-
-
-def test_what_makes_a_store_larger_leaves_room(tmp_path: Path) -> None:
-    """Twice the reserve."""
-    assert free_beyond_reserve(_disk(129, tmp_path), str(tmp_path)) == _MIB
-    assert free_beyond_reserve(_disk(127, tmp_path), str(tmp_path)) == -_MIB
 
 
 @pytest.mark.parametrize(

@@ -146,6 +146,15 @@ groups:
       summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is full
       description: The device has {{ $value | humanizePercentage }} free space. Writes fail with status 503 when no space is left.
       runbook: docs/reference/alerts.md#rucketdevicefull
+  - alert: RucketDataDirectoryFull
+    expr: rucket_storage_data_directory_full > 0
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The data directory of node {{ $labels.node }} in region {{ $labels.region }} is full
+      description: Writes fail with status 503. The remaining space is kept for deletes and for a checkpoint of the index.
+      runbook: docs/reference/alerts.md#rucketdatadirectoryfull
   - alert: RucketGarbageOld
     expr: max by (region) (rucket_garbage_oldest_age_seconds) > 25200
     for: 15m
@@ -168,7 +177,7 @@ groups:
     expr: |-
       rucket_job_held_seconds{reason=~"backup-running|reads-open|import-unfinished|placement-unsettled|repair-unfinished"} > 86400
       or
-      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|upgrade-unfinished|restore-unfinished|regions-unconfigured|not-joined|region-unavailable|region-behind|regions-uncompared|target-behind|changes-lost|node-unavailable|rebalance-paused|device-blocked"} > 15
+      rucket_job_held_seconds{reason=~"paused|failing|no-quorum|database-unconfirmed|index-damaged|upgrade-unfinished|restore-unfinished|regions-unconfigured|not-joined|region-unavailable|region-behind|regions-uncompared|target-behind|changes-lost|node-unavailable|rebalance-paused|device-blocked|low-space"} > 15
       or
       rucket_job_held_seconds{reason="paused"} > 0
     for: 30m

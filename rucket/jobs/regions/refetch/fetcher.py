@@ -10,6 +10,7 @@ import msgspec
 
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import OperatingError
+from rucket.model.holds import HeldError
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.geo.refetch import notes
@@ -17,6 +18,7 @@ from rucket.service.suspect_blobs import commit_notes, suspect_note
 from rucket.state.rows import filter_referenced
 
 if TYPE_CHECKING:
+    from rucket.model.holds import Hold
     from rucket.observe.refetch_metrics import RefetchMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.geo.refetch.fetching import VersionFetcher
@@ -49,7 +51,8 @@ class RefetchJob:
         self._observer = observer
         self._position: bytes | None = None
         self._causes: tuple[bytes, int] | None = None
-        self._retries_all = self._has_failures = False
+        self._retries_all = self._has_failures = self._is_held = False
+        self._hold: Hold | None = None
         self._retry_s, self._retry_at_s = _RETRY_S_MIN, -math.inf
 
     def job(self) -> Job:
@@ -61,9 +64,14 @@ class RefetchJob:
             leader_only=True,
             retry_s=_RETRY_S_MIN,
             corruption_retry_s=_RETRY_S_MIN,
-            stand_by=self._restart,
+            stand_by=self._stand_by,
             run_now=self._restart,
+            holds=lambda: () if self._hold is None else (self._hold,),
         )
+
+    def _stand_by(self) -> None:
+        self._hold = None
+        self._restart()
 
     def _restart(self) -> None:
         self._retry_s, self._retry_at_s = _RETRY_S_MIN, -math.inf
@@ -117,12 +125,14 @@ class RefetchJob:
         if causes != self._causes:
             self._retry_s = _RETRY_S_MIN
         self._position, self._causes, self._has_failures = b"", causes, False
+        self._is_held = False
         return True
 
     def _finish(self) -> None:
         self._position, now_s = None, self._context.clock.monotonic_s()
         if self._retries_all:
             self._retry_at_s = now_s + _RETRY_S_MAX
+            self._hold = self._hold if self._is_held else None
         if self._has_failures:
             self._retry_at_s = min(self._retry_at_s, now_s + self._retry_s)
             self._retry_s = min(2 * self._retry_s, _RETRY_S_MAX)
@@ -134,7 +144,11 @@ class RefetchJob:
             is_replaced = await self._fetcher.refetch(lost)
         except OperatingError as error:
             failure = f"cannot refetch {subject}: {error}"[:_FAILURE_LENGTH_MAX]
-            if not lost.failure:
+            if isinstance(error, HeldError):
+                if self._hold is None:
+                    _logger.warning("%s", failure)
+                self._hold, self._is_held = error.hold, True
+            elif not lost.failure:
                 _logger.warning("%s", failure)
             self._has_failures = True
             return failure

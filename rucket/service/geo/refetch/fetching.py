@@ -84,9 +84,20 @@ def find_lost(snapshot: Snapshot, lost: LostVersion) -> tuple[ObjectMetadata, Co
 
 
 class VersionFetcher:
-    """Refetches versions. Several versions may be refetched concurrently."""
+    """Refetches versions. Several versions may be refetched concurrently.
 
-    def __init__(self, context: ServiceContext, sources: DataSources) -> None:
+    Args:
+        claim_space: See `rucket.cluster.refetch_space.RefetchSpace.claim`.
+    """
+
+    def __init__(
+        self,
+        context: ServiceContext,
+        sources: DataSources,
+        claim_space: Callable[[str, int, int], int | None],
+    ) -> None:
+        self._claim_space = claim_space
+        self._unfinished_bytes = 0
         self._context = context
         self._sources = sources
         self._copies: OrderedDict[Extent, Extent] = OrderedDict()
@@ -96,6 +107,7 @@ class VersionFetcher:
 
         Raises:
             DataUnavailableError: No region has supplied the correct data.
+            HeldError: The data does not fit into the space budget.
             OperatingError: The data cannot be stored, or its master key is missing.
         """
         context, is_replaced = self._context, False
@@ -161,6 +173,16 @@ class VersionFetcher:
         raise mismatch or DataUnavailableError("no other region is configured")
 
     async def _run(self, transfer: _Transfer, extents: Collection[Extent]) -> None:
+        size_bytes = sum(each.size_bytes for each in set(extents))
+        claim = transfer.version.metadata.storage_class, size_bytes, self._unfinished_bytes
+        self._unfinished_bytes += size_bytes
+        try:
+            transfer.device = await self._context.tasks.run_blocking(self._claim_space, *claim)
+            await self._copy_and_commit(transfer, extents)
+        finally:
+            self._unfinished_bytes -= size_bytes
+
+    async def _copy_and_commit(self, transfer: _Transfer, extents: Collection[Extent]) -> None:
         context, version = self._context, transfer.version
         deadline_s = context.clock.monotonic_s() + UNCOMMITTED_S_MAX
         needs_digest = version.is_resealed and not transfer.needs_same_key
@@ -216,6 +238,7 @@ class _Transfer:
 
     Attributes:
         copies: The new blobs, by the extent that each replaces.
+        device: The device for the new blobs, or None for any device.
         needs_same_key: Whether only a region with the same data key and nonces may supply data.
         used: The regions that have supplied data.
     """
@@ -230,6 +253,7 @@ class _Transfer:
     ) -> None:
         self.lost = lost
         self.version = version
+        self.device: int | None = None
         self.trusts_local = True
         self.needs_same_key = False
         self.copies: dict[Extent, Extent] = {}
@@ -306,7 +330,9 @@ class _Transfer:
     def _write(self, piece: Piece, data: Buffer) -> None:
         if self._writer is None:
             storage_class = self.version.metadata.storage_class
-            self._writer = self._context.blobs.create(storage_class, piece.extent.size_bytes)
+            self._writer = self._context.blobs.create(
+                storage_class, piece.extent.size_bytes, self.device
+            )
         self._writer.write(data)
         if piece.stored.end == piece.extent.size_bytes:
             self._finished, self._writer = self._writer.finish(), None

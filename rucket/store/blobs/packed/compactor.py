@@ -26,6 +26,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import posixpath
 from bisect import bisect_right
 from collections import Counter
 from dataclasses import dataclass
@@ -35,12 +36,14 @@ from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_id
+from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.packed.relocation_map_format import EMPTY_MAP, RecordLocation
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_format import decode_segment_header, encode_record_header
 from rucket.store.blobs.packed.segment_walk import read_record_header
 from rucket.store.blobs.passes import PassRunner
 from rucket.store.blobs.read_ahead import ReadAheadFile
+from rucket.store.space_budget import SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
@@ -63,6 +66,7 @@ _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
 _MAP_COST_BYTES: Final = 64 * 1024
 _SUMMARY_COST_BYTES: Final = 64 * 1024
+_TIGHT_DEAD_RATIO_MIN: Final = 0.05
 _MAPS_PER_PASS: Final = 64
 _MAP_CHECK_INTERVAL_S: Final = 60 * 60.0
 _MTIME_STABLE_AFTER_MS: Final = 2000
@@ -249,13 +253,25 @@ class Compactor:
 
     def _candidates(self) -> list[bytes]:
         """Returns the segments worth compacting, emptiest first."""
+        is_tight = bool(self._scans) and self._measure_budget().is_tight
+
+        def is_worthwhile(segment: _SegmentScan) -> bool:
+            if segment.dead_bytes >= self._dead_ratio_min * segment.size_bytes:
+                return True
+            # The copies may leave up to one blob's worth of space unused at the end of a segment.
+            gain_bytes = segment.dead_bytes - BLOB_SIZE_BYTES_MAX
+            return is_tight and gain_bytes >= _TIGHT_DEAD_RATIO_MIN * segment.size_bytes
+
         found = [
             (segment.live_bytes / max(1, segment.size_bytes), segment_id)
             for segment_id, segment in self._scans.items()
-            if not segment.is_skipped
-            and segment.dead_bytes >= self._dead_ratio_min * segment.size_bytes
+            if not segment.is_skipped and is_worthwhile(segment)
         ]
         return [segment_id for _, segment_id in sorted(found)]
+
+    def _measure_budget(self) -> SpaceBudget:
+        path = self._directory.segment_path(next(iter(self._scans)))
+        return SpaceBudget.measure(self._disk, posixpath.dirname(path))
 
     def _scan_if_changed(
         self,

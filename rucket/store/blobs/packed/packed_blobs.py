@@ -137,8 +137,9 @@ class PackedBlobs:
         self._files.close()
 
     def close_removed(self) -> None:
-        """Frees disk space held by open handles to deleted segments. Call this periodically."""
+        """Frees disk space held by deleted and idle segments. Call this periodically."""
         self._files.close_removed()
+        self.writer.retire_idle()
 
     def create(self, size_bytes: int) -> PackedBlobWriter:
         """Starts writing a blob of exactly `size_bytes`.

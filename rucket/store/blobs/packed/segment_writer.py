@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import logging
 import posixpath
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -28,6 +29,7 @@ from rucket.store.blobs.packed.segment_format import (
     SegmentHeader,
     encode_segment_header,
 )
+from rucket.store.space_budget import SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -154,6 +156,7 @@ class SegmentWriter:
         self._spare: OpenSegment | None = None
         self._is_creating_spare = False
         self._is_closed = False
+        self._idle_position: tuple[bytes, int] | None = None
 
     def reserve(self, size_bytes: int) -> Reservation:
         """Reserves space for a record of `size_bytes`.
@@ -194,6 +197,29 @@ class SegmentWriter:
             self._retire(self._spare)
             self._open = self._spare = None
 
+    def retire_idle(self) -> None:
+        """Retires the segments of a tight disk if nothing was reserved since the last call.
+
+        Compaction can then reclaim their unused and deleted space.
+        """
+        with self._lock:
+            segment = self._open
+            position = None if segment is None else (segment.segment_id, segment.end)
+            is_idle, self._idle_position = position == self._idle_position, position
+        if segment is None or not is_idle:
+            return
+        with suppress(OperatingError, FileNotFoundError):
+            directory = posixpath.dirname(self._directory.segment_path(segment.segment_id))
+            if SpaceBudget.measure(self._ports.disk, directory).is_tight:
+                with self._lock:
+                    self._retire(self._open)
+                    self._retire(self._spare)
+                    self._open = self._spare = None
+
+    def _affordable_bytes(self, budget: SpaceBudget) -> int:
+        available_bytes = min(budget.free_bytes // _FREE_SPACE_DIVISOR, budget.working_bytes)
+        return min(self._segment_size_bytes, available_bytes)
+
     def _rotate(self, size_bytes: int) -> OpenSegment:
         self._retire(self._open)
         self._open = None
@@ -232,10 +258,8 @@ class SegmentWriter:
         segment_id = generate_token(ports.random, SEGMENT_ID_SIZE_BYTES, ports.is_placed_locally)
         path = self._directory.segment_path(segment_id)
         directory = posixpath.dirname(path)
-        available_bytes = self._ports.disk.free_bytes(directory) // _FREE_SPACE_DIVISOR
-        size_bytes = max(
-            SEGMENT_HEADER_SIZE_BYTES + size_bytes, min(self._segment_size_bytes, available_bytes)
-        )
+        budget = SpaceBudget.measure(ports.disk, directory)
+        size_bytes = max(SEGMENT_HEADER_SIZE_BYTES + size_bytes, self._affordable_bytes(budget))
         file = self._ports.disk.create_unnamed(directory)
         try:
             is_locked = file.try_lock()

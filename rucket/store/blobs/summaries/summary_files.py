@@ -45,8 +45,8 @@ from rucket.store.blobs.summaries.summary_format import (
     state_offset_bytes,
     table_offset_bytes,
 )
-from rucket.store.reserve import free_beyond_reserve
 from rucket.store.small_documents import list_directory_or_empty, read_small_file
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
@@ -167,7 +167,7 @@ class Summaries:
         self.discard(file_id)
         with suppress(*_ERRORS):
             # The reserve is needed for deletions and compaction.
-            if free_beyond_reserve(self._disk, self._root) <= 0:
+            if not SpaceBudget.measure(self._disk, self._root).allows(Purpose.DATA, 1):
                 return False
             with closing(self._create(file_id)) as file:
                 modified_ms = self._disk.modified_ms(self._files.path_of(file_id))

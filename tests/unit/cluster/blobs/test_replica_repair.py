@@ -300,3 +300,23 @@ def test_repair_reports_a_hold_while_the_sources_of_a_blob_are_down(keeping):
     keeping.delete("a")
     keeping.run()
     assert keeping.repairer.holds() == []
+
+
+def test_repair_leaves_space_for_clients_unless_a_blob_has_no_spare_replica(keeping):
+    at_risk, degraded = (_written(keeping, data) for data in (b"at risk", b"degraded"))
+    for blob_id in (at_risk, degraded):
+        keeping.put(blob_id.hex(), blob_id, 8)
+    keeping.cluster.nodes[1].own.delete(at_risk)
+    keeping.available_bytes = 0
+
+    keeping.run()
+
+    assert read(keeping.own, at_risk) == b"at risk"
+    assert len(keeping.own.list_ids(None, 9)) == 1
+    assert [each.reason for each in keeping.repairer.holds()] == ["low-space"]
+
+    keeping.available_bytes = 8
+    keeping.run()
+
+    assert read(keeping.own, degraded) == b"degraded"
+    assert not keeping.repairer.holds()

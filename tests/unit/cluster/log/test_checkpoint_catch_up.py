@@ -1,8 +1,8 @@
 """A node whose log starts at a checkpoint can backfill another node."""
 
 import os
+import posixpath
 from contextlib import closing
-from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -22,8 +22,8 @@ from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.state.rows import applied_position
+from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.store.checkpoints.retention import CheckpointManager
-from rucket.store.wal.reader import log_start
 from rucket.store.wal.repair import create_empty_log
 from tests.unit.fakes import FakeClock, FakeCommits, FakeIndex, FakeRandom
 from tests.unit.state.applied_log import AppliedLog, dump
@@ -45,13 +45,17 @@ class Node:
             log_bytes_min=1 << 30,
             keeper=self.checkpoints,
             index=index,
-            log_bytes_after=lambda _: 0,
-            index_size_bytes=lambda: 0,
+            space=MetadataSpace(
+                DISK,
+                posixpath.dirname(self.paths.log),
+                self.paths.log,
+                self.paths.checkpoints,
+                lambda: 0,
+            ),
             commits=FakeCommits(index, clock),
             tasks=tasks,
             clock=clock,
             observer=SimpleNamespace(taken=lambda *_: None),
-            log_start=partial(log_start, DISK, self.paths.log),
         )
         create_empty_log(DISK, self.paths.log, self.last + 1, 1, FakeRandom())
 

@@ -11,6 +11,7 @@ from rucket.cluster.log import raft_log_storage
 from rucket.cluster.log.raft_log_storage import RaftLogStorage
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.store.space_budget import SpaceBudget
 from rucket.store.wal.wal import Wal
 from tests.unit.fakes import FakeClock, FakeRandom
 
@@ -22,7 +23,7 @@ LIMIT_BYTES, SEGMENT_BYTES = 128 * KIB, 32 * KIB
 async def test_small_commands_do_not_fill_the_disk(tmp_path, monkeypatch, is_disk_small):
     monkeypatch.setattr(raft_log, "SUMMARY_INTERVAL_BYTES", SEGMENT_BYTES)
     if is_disk_small:
-        monkeypatch.setattr(raft_log_storage, "_DISK_FRACTION_MAX", 0)
+        monkeypatch.setattr(SpaceBudget, "working_bytes", 0)
         monkeypatch.setattr(raft_log_storage, "_SMALL_DISK_SIZE_BYTES_MIN", LIMIT_BYTES)
     else:
         monkeypatch.setattr(raft_log_storage, "RAFT_LOG_SIZE_BYTES_MAX", LIMIT_BYTES)

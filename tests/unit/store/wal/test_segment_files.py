@@ -34,7 +34,7 @@ class _EmptyDisk(OsDisk):
 
 @pytest.mark.parametrize(
     ("capacity_mib", "segment_mib", "expected_mib"),
-    [(128, 64, 4), (256, 64, 8), (64, 64, 4), (64, 1, 1), (4096, 8, 8)],
+    [(128, 64, 4), (1024, 64, 8), (64, 64, 4), (64, 1, 1), (4096, 8, 8)],
 )
 def test_a_spare_segment_takes_a_small_part_of_a_small_disk(
     tmp_path: Path, capacity_mib: int, segment_mib: int, expected_mib: int

@@ -1,0 +1,123 @@
+"""The space budget of one file system, which all work asks before it writes.
+
+A delete needs some space before it frees any, and background work must not take the space that
+clients need. Each purpose therefore leaves a different amount free::
+
+    purpose       leaves free
+    BACKGROUND    2 reserves and 15% of the disk
+    REPAIR        2 reserves and 5% of the disk, or 1 GiB if that is less
+    DATA          2 reserves
+    METADATA      1 reserve
+    FREEING       a quarter of a reserve
+    deletes       nothing, and they may also use the reserve file (`rucket.store.reserve`)
+
+The budget also sizes the files that hold no live data, so that they follow the size of the disk.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import StorageFullError
+
+if TYPE_CHECKING:
+    from rucket.ports.disk import Disk
+
+RESERVE_BYTES_MAX: Final = 64 * 1024 * 1024
+WORKING_BYTES_MIN: Final = 4 * 1024 * 1024
+
+_SMALL_DISK_RESERVE_BYTES: Final = 16 * 1024 * 1024
+
+
+class Purpose(enum.Enum):
+    """Why space is needed.
+
+    A value describes what stays free: a number of reserves, a share of the disk, and the most that
+    this share may amount to.
+    """
+
+    FREEING = 0.25, 0.0, 0
+    """Checkpoints, which allow the log to be trimmed."""
+    METADATA = 1.0, 0.0, 0
+    """Commands that store data."""
+    DATA = 2.0, 0.0, 0
+    """The blobs of clients and peers, and files that only make Rucket faster."""
+    REPAIR = 2.0, 0.05, 1 << 30
+    """Work that restores the redundancy of data that is still readable."""
+    BACKGROUND = 2.0, 0.15, math.inf
+    """Refetching, re-encoding, and the log that is kept for an absent consumer."""
+
+
+@dataclass(frozen=True, slots=True)
+class SpaceBudget:
+    """The budget of a file system at one moment.
+
+    Attributes:
+        held_bytes: Free space that is kept for the next checkpoint of the index.
+    """
+
+    free_bytes: int
+    capacity_bytes: int
+    held_bytes: int = 0
+
+    @classmethod
+    def measure(cls, disk: Disk, path: str) -> SpaceBudget:
+        """Returns the budget of the file system that contains a directory. This call blocks.
+
+        Raises:
+            FileNotFoundError: The directory does not exist.
+            DeviceError: The free space cannot be determined.
+        """
+        return cls(disk.free_bytes(path), disk.capacity_bytes(path))
+
+    @classmethod
+    def of_usage(cls, used_bytes: int, size_bytes: int) -> SpaceBudget:
+        """Returns the budget of a file system that another process has measured."""
+        return cls(size_bytes - used_bytes, size_bytes)
+
+    @property
+    def reserve_bytes(self) -> int:
+        """The space for deletes. It is 1/32 of the disk, or up to 1/16 of a very small disk."""
+        capacity_bytes = self.capacity_bytes
+        small_bytes = min(capacity_bytes // 16, _SMALL_DISK_RESERVE_BYTES)
+        return min(RESERVE_BYTES_MAX, max(capacity_bytes // 32, small_bytes))
+
+    @property
+    def working_bytes(self) -> int:
+        """The size limit of a preallocated segment, and of the log between small checkpoints."""
+        return max(self.capacity_bytes // 128, WORKING_BYTES_MIN)
+
+    @property
+    def is_tight(self) -> bool:
+        """Whether clients are about to be refused, so that space must be reclaimed early."""
+        return self.available_bytes(Purpose.DATA) < 2 * self.reserve_bytes
+
+    def available_bytes(self, purpose: Purpose) -> int:
+        """Returns the space that a purpose may use. It is negative if the limit is exceeded."""
+        reserve_count, share, share_bytes_max = purpose.value
+        share_bytes = min(share * self.capacity_bytes, share_bytes_max)
+        kept_bytes = int(reserve_count * self.reserve_bytes + share_bytes)
+        return self.free_bytes - kept_bytes - (0 if purpose is Purpose.FREEING else self.held_bytes)
+
+    def allows(self, purpose: Purpose, size_bytes: int = 0) -> bool:
+        """Returns whether a purpose may write `size_bytes`."""
+        return self.available_bytes(purpose) >= size_bytes
+
+    def backlog_bytes_max(self, log_bytes: int) -> int:
+        """Returns how much log may be kept for absent consumers, given the log's current size.
+
+        The backlog may always take 1/32 of the disk, so that a nearly full disk still tolerates a
+        short outage. It may grow to a quarter of the disk while background work has space.
+        """
+        affordable_bytes = log_bytes + self.available_bytes(Purpose.BACKGROUND)
+        return max(self.capacity_bytes // 32, min(self.capacity_bytes // 4, affordable_bytes))
+
+
+def reserved_space_error(path: str) -> StorageFullError:
+    """Returns the error for a write that the budget refuses."""
+    return StorageFullError(
+        f"{path}: the disk is almost full, and the remaining space is reserved for deletions"
+    )

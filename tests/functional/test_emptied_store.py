@@ -1,0 +1,190 @@
+"""A full store accepts writes again after clients have deleted objects. The tests need root."""
+
+import io
+import os
+import shutil
+import subprocess
+import tarfile
+from contextlib import ExitStack
+from itertools import count
+
+import pytest
+from botocore.exceptions import ClientError
+
+from rucket.disk.os_disk import OsDisk
+from rucket.store.checkpoints.files import list_checkpoints
+from rucket_platform.faults.disks import small_disk
+from tests.crash.workload import connect
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.regions import Regions
+from tests.support.server import ALICE, RucketProcess, rucket_command
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")]
+
+MIB = 1024 * 1024
+TIMEOUT_S = 180
+_numbers = count()
+
+
+def is_stored(client, key, body, **arguments):
+    try:
+        client.put_object(Bucket="bucket", Key=key, Body=body, **arguments)
+    except ClientError as error:
+        assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 503  # noqa: PT017
+        return False
+    return True
+
+
+def fill(client, size_bytes):
+    """Writes archives of objects until the server refuses one."""
+    while True:
+        archive = io.BytesIO()
+        with tarfile.open(fileobj=archive, mode="w") as tar:
+            for _ in range(max(1, 2 * MIB // size_bytes)):
+                member = tarfile.TarInfo(f"key-{next(_numbers)}")
+                member.size = size_bytes
+                tar.addfile(member, io.BytesIO(os.urandom(size_bytes)))
+        extract = {"snowball-auto-extract": "true"}
+        if not is_stored(client, "objects.tar", archive.getvalue(), Metadata=extract):
+            return
+
+
+def versions(client):
+    pages = client.get_paginator("list_object_versions").paginate(Bucket="bucket")
+    found = (each for page in pages for each in page.get("Versions", ()))
+    return [{"Key": each["Key"], "VersionId": each["VersionId"]} for each in found]
+
+
+def delete(client, objects):
+    for start in range(0, len(objects), 200):
+        batch = {"Objects": objects[start : start + 200], "Quiet": True}
+        assert not client.delete_objects(Bucket="bucket", Delete=batch).get("Errors")
+
+
+def await_write(client, size_bytes):
+    body = bytes(size_bytes)
+    wait_until(lambda: is_stored(client, "new", body), "writes resume", timeout_s=TIMEOUT_S)
+
+
+def await_large_objects(client, size_mib):
+    """Waits until the store holds this much in large objects."""
+    body, keys = os.urandom(4 * MIB), [f"large-{number}" for number in range(size_mib // 4)]
+
+    def are_all_stored():
+        while keys and is_stored(client, keys[-1], body):
+            keys.pop()
+        return not keys
+
+    wait_until(are_all_stored, f"{size_mib} MiB of large objects", timeout_s=TIMEOUT_S)
+
+
+def server_on(stack, tmp_path, size_mib):
+    disk = stack.enter_context(small_disk(size_mib * MIB)).directory
+    config = {"storage": {"data_dir": str(disk / "data")}}
+    server = stack.enter_context(RucketProcess(tmp_path / "server", config))
+    client = connect(server.endpoint, ALICE)
+    client.create_bucket(Bucket="bucket")
+    return disk, server, client
+
+
+@pytest.mark.parametrize("size_bytes", [8000, 100_000], ids=["inline", "packed"])
+def test_a_server_recovers_its_space_without_a_restart(tmp_path, size_bytes):
+    with ExitStack() as stack:
+        _, server, client = server_on(stack, tmp_path, 384)
+        client.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+        node = server.pids("node")
+        fill(client, size_bytes)
+
+        delete(client, versions(client)[::4])
+        await_write(client, size_bytes)
+        delete(client, versions(client))
+
+        await_large_objects(client, 308)
+        assert server.pids("node") == node
+        assert (server.data_dir / "index" / "index.db").stat().st_size < 16 * MIB
+
+
+def test_deletes_continue_if_no_checkpoint_fits_and_the_index_becomes_rebuildable(tmp_path):
+    with ExitStack() as stack:
+        disk, server, client = server_on(stack, tmp_path, 64)
+        server.stop()
+        server.config["storage"]["wal"] = {"segment_size_bytes": MIB}
+        server.timers = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 86_400}
+        server.start()
+        client = connect(server.endpoint, ALICE)
+        fill(client, 8000)
+        server.stop()
+        with (disk / "ballast").open("wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - MIB)
+        server.timers = {}
+        server.start()
+        client = connect(server.endpoint, ALICE)
+        kept, *others = versions(client)
+        body = client.get_object(Bucket="bucket", **kept)["Body"].read()
+
+        for each in others:  # Each delete takes a block of the log.
+            client.delete_object(Bucket="bucket", **each)
+
+        await_write(client, 4 * MIB)
+        checkpoints = str(server.data_dir / "checkpoints")
+        wait_until(
+            lambda: list_checkpoints(OsDisk(), checkpoints), "a checkpoint", timeout_s=TIMEOUT_S
+        )
+        server.kill()
+        rebuild = [*rucket_command(), "rebuild-index", "--data-dir", str(server.data_dir)]
+        subprocess.run(rebuild, check=True, capture_output=True)
+        server.start()
+        client = connect(server.endpoint, ALICE)
+        assert client.get_object(Bucket="bucket", **kept)["Body"].read() == body
+
+
+def test_a_cluster_recovers_its_space_without_a_restart(tmp_path):
+    cluster = Cluster(tmp_path)
+    with ExitStack() as stack:
+        disks = [stack.enter_context(small_disk(256 * MIB)).directory for _ in cluster.servers]
+        for server, disk in zip(cluster.servers.values(), disks, strict=True):
+            server.config["storage"] = {"data_dir": str(disk / "data")}
+        cluster.start(stack)
+        client = cluster.client("one")
+        client.create_bucket(Bucket="bucket")
+        fill(cluster.client("one", attempts=1), 8000)
+
+        delete(client, versions(client))
+
+        await_write(client, 4 * MIB)
+        wait_until(
+            lambda: all(shutil.disk_usage(disk).used < 80 * MIB for disk in disks),
+            "every node has freed its space",
+            timeout_s=TIMEOUT_S,
+        )
+
+
+def test_a_start_without_a_disk_leaves_space_for_clients_and_replication(tmp_path):
+    with ExitStack() as stack:
+        first, second = (stack.enter_context(small_disk(128 * MIB)).directory for _ in range(2))
+        regions = Regions(tmp_path)
+        name, server = next(iter(regions.servers.items()))
+        devices = [{"path": str(each / "blobs")} for each in (first, second)]
+        server.config["storage"] = {**server.config["storage"], "devices": devices}
+        client, other = regions.start(stack)
+        client.create_bucket(Bucket="bucket")
+        for number in range(44):
+            client.put_object(Bucket="bucket", Key=f"key-{number}", Body=os.urandom(3 * MIB))
+        regions.await_same("bucket")
+        server.stop()
+        (second / "blobs").rename(second / "unmounted")
+        server.start()
+
+        held = 'reason="low-space"'
+        wait_until(lambda: held in server.metrics(), "refetching is held", timeout_s=TIMEOUT_S)
+
+        client = regions.client(name)
+        for number in range(3):
+            client.put_object(Bucket="bucket", Key=f"own-{number}", Body=bytes(3 * MIB))
+        other.put_object(Bucket="bucket", Key="replicated", Body=bytes(3 * MIB))
+        wait_until(
+            lambda: client.list_objects_v2(Bucket="bucket", Prefix="replicated")["KeyCount"],
+            "replication continues",
+            timeout_s=TIMEOUT_S,
+        )

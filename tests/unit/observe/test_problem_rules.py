@@ -53,6 +53,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "JobHeld": [("job_held_seconds reason=failing", 15, 16)],
     "LifecycleWaiting": [("lifecycle_waiting_seconds", 3600, 3601)],
     "DeviceUndrainable": [("storage_device_undrainable", 0, 1)],
+    "DataDirectoryFull": [("storage_data_directory_full", 0, 1)],
     "DamageFound": [("scrub_errors_total", 0, 1)],
     "ScrubLate": [("scrub_last_cycle_completed_timestamp_seconds", _NOW_S - 14 * _DAY_S, 1)],
     "ScrubTooSlow": [("scrub_cycle_duration_ratio", 1, 1.01)],

@@ -110,7 +110,9 @@ def test_a_partial_load_leaves_no_rows_if_its_snapshot_is_removed():
 
 
 def test_a_returning_node_always_has_all_old_rows_or_all_new_rows():
-    old = _rows(_log("old", 20).index)
+    log = _log("old", 20)
+    log.make_bucket("older")  # Two indexes at the same position have the same rows.
+    old = _rows(log.index)
     node, expected = _with_seed(old)
 
     for image in _survivors(node.install()):

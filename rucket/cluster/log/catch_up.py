@@ -23,7 +23,6 @@ from rucket.cluster.consensus.messages import (
     Fetched,
     Message,
 )
-from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.cluster.log.links import node_of
 from rucket.cluster.log.snapshot_install import (
     IncomingSnapshot,
@@ -32,7 +31,12 @@ from rucket.cluster.log.snapshot_install import (
     newest_checkpoint,
     read_checkpoint_chunk,
 )
-from rucket.model.errors import CorruptionError, LogPositionLostError, OperatingError
+from rucket.model.errors import (
+    CorruptionError,
+    LogPositionLostError,
+    OperatingError,
+    StorageFullError,
+)
 from rucket.ports.log import LogEntry
 from rucket.store.checkpoints.files import checkpoint_path, list_checkpoints
 from rucket.store.checkpoints.retention import verify_or_quarantine
@@ -263,9 +267,16 @@ class CatchUp:
             return
         tasks = self._tasks
         try:
-            is_complete = await retry_while_disk_full(
-                tasks, lambda: tasks.run_blocking(snapshot.write_chunk, chunk)
+            is_complete = await tasks.run_blocking(snapshot.write_chunk, chunk)
+        except StorageFullError as error:
+            # Waiting would not help, because only a newer checkpoint can be smaller.
+            self._snapshot = None
+            await tasks.run_blocking(snapshot.discard)
+            self.report_problem(
+                f"the checkpoint from node {name} needs {chunk.size_bytes:,} bytes and does not "
+                f"fit ({error}). This node will request the newest checkpoint again"
             )
+            return
         except CorruptionError as error:
             self._snapshot = None
             self.report_problem(

@@ -11,7 +11,8 @@ its other processes keep running and may be about to act on a read barrier or a 
 never see an index that lacks rows. A new node (at position 0) is not at risk, because it has not
 yet completed a barrier or a commit.
 
-If the process is killed at any point, the next start repeats the work.
+If the process is killed at any point, the next start repeats the work. A checkpoint that does not
+fit on the disk is discarded, so that the node starts and fetches the cluster's newest checkpoint.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.consensus.messages import CheckpointPiece, FetchCheckpoint
 from rucket.cluster.log.consensus_state import RestartRequiredError
-from rucket.model.errors import DeviceError, OperatingError
+from rucket.model.errors import DeviceError, OperatingError, StorageFullError
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import (
     checkpoint_path,
@@ -38,6 +39,8 @@ from rucket.store.wal.repair import create_empty_log
 from rucket.store.wal.segment_files import segment_names, segment_number_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.ports.disk import Disk, File
     from rucket.ports.index import Index
     from rucket.ports.random import Random
@@ -103,12 +106,18 @@ class IncomingSnapshot:
             self._file.close()
             self._file = None
 
+    def discard(self) -> None:
+        """Removes the partially fetched file. This call blocks."""
+        self.close()
+        with suppress(FileNotFoundError, StorageFullError):
+            self._disk.remove(posixpath.join(self._paths.snapshot, _PARTIAL_NAME))
+
     def write_chunk(self, chunk: CheckpointPiece) -> bool:
         """Stores a chunk, and returns whether the checkpoint is complete. This call blocks.
 
         Raises:
             CorruptionError: The received checkpoint is invalid and has been removed.
-            StorageFullError: The disk is full. The same chunk may be retried.
+            StorageFullError: The disk is full.
             DeviceError: The chunk cannot be written.
         """
         path = posixpath.join(self._paths.snapshot, _PARTIAL_NAME)
@@ -143,6 +152,7 @@ def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Ran
 
     Raises:
         CorruptionError: The checkpoint is corrupt.
+        StorageFullError: The rows do not fit. The checkpoint remains pending.
     """
     path = posixpath.join(paths.snapshot, _NAME)
     is_new = index.read(applied_position)[0] == 0
@@ -155,20 +165,16 @@ def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Ran
     if is_new:
         load_checkpoint(index, disk, snapshot, lambda *_: None)
     else:
-        with index.transaction() as transaction:
-            clear_rows(transaction)
-            for rows in read_checkpoint(disk, path):
-                put_rows(transaction, rows)
+        if index.read(applied_position) != (snapshot.position, snapshot.hlc):
+            # SQLite's WAL grows to the size of the index, and needs the old checkpoints' space.
+            verify_checkpoint(disk, path)
+            _remove_checkpoints(disk, paths)
+            with index.transaction() as transaction:
+                clear_rows(transaction)
+                for rows in read_checkpoint(disk, path):
+                    put_rows(transaction, rows)
         index.sync()
-    for checkpoint in list_checkpoints(disk, paths.checkpoints):
-        disk.remove(checkpoint.path)
-    names = segment_names(disk, paths.log)
-    for name in names:
-        disk.remove(posixpath.join(paths.log, name))
-    disk.make_directory(paths.log)
-    disk.sync_directory(paths.log)
-    number = max(map(segment_number_of, names), default=0) + 1
-    create_empty_log(disk, paths.log, snapshot.position + 1, number, random)
+    _restart_history(disk, paths, snapshot.position, random)
     disk.make_directory(paths.checkpoints)
     try:
         disk.rename(path, checkpoint_path(paths.checkpoints, snapshot.position))
@@ -178,3 +184,69 @@ def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Ran
     disk.sync_directory(paths.checkpoints)
     disk.sync_directory(paths.snapshot)
     return snapshot.position
+
+
+def install_or_discard_snapshot(
+    disk: Disk,
+    paths: SnapshotPaths,
+    index: Index,
+    random: Random,
+    release_reserve: Callable[[], bool],
+) -> None:
+    """Calls `install_snapshot`, and discards the checkpoint if the disk is too full for it.
+
+    Otherwise every start would fail on the same checkpoint, even after clients have deleted their
+    objects. This function blocks.
+
+    Args:
+        release_reserve: Frees the space that is kept for deletes, and returns whether it did.
+    """
+    try:
+        try:
+            install_snapshot(disk, paths, index, random)
+        except StorageFullError:
+            if not release_reserve():
+                raise
+            install_snapshot(disk, paths, index, random)
+    except StorageFullError as error:
+        position, applied = pending_snapshot_position(disk, paths), index.read(applied_position)[0]
+        if not position:
+            raise
+        if applied == position:  # The rows are committed, so the old WAL no longer matches them.
+            _restart_history(disk, paths, position, random)
+        disk.remove(posixpath.join(paths.snapshot, _NAME))
+        disk.sync_directory(paths.snapshot)
+        if applied == position:
+            index.sync()
+            _logger.warning(
+                "cannot keep the installed checkpoint: %s. A new one will follow", error
+            )
+            return
+        _logger.error(  # noqa: TRY400
+            "cannot install the checkpoint from the cluster: %s. This node will download the "
+            "newest checkpoint and try again. Deleting objects makes that checkpoint smaller",
+            error,
+        )
+        if not applied:
+            clear_partial_load(index)
+
+
+def _remove_checkpoints(disk: Disk, paths: SnapshotPaths) -> None:
+    checkpoints = list_checkpoints(disk, paths.checkpoints)
+    for checkpoint in checkpoints:
+        with suppress(FileNotFoundError):  # The checkpoint job may have removed the file.
+            disk.remove(checkpoint.path)
+    if checkpoints:
+        disk.sync_directory(paths.checkpoints)  # Some file systems free the blocks only now.
+
+
+def _restart_history(disk: Disk, paths: SnapshotPaths, position: int, random: Random) -> None:
+    """Replaces the checkpoints and the WAL with an empty WAL that continues after `position`."""
+    _remove_checkpoints(disk, paths)
+    names = segment_names(disk, paths.log)
+    for name in names:
+        disk.remove(posixpath.join(paths.log, name))
+    disk.make_directory(paths.log)
+    disk.sync_directory(paths.log)
+    number = max(map(segment_number_of, names), default=0) + 1
+    create_empty_log(disk, paths.log, position + 1, number, random)

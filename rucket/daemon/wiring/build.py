@@ -21,7 +21,7 @@ from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.fullness import is_full, is_in_full_minority
-from rucket.cluster.log.snapshot_install import install_snapshot
+from rucket.cluster.log.snapshot_install import install_or_discard_snapshot
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
@@ -164,7 +164,9 @@ class NodeParts:
             CorruptionError: the snapshot is corrupt.
         """
         if self.member is not None:
-            install_snapshot(self.disk, self.member.paths, self.index, SystemRandom())
+            install_or_discard_snapshot(
+                self.disk, self.member.paths, self.index, SystemRandom(), self.reserve.release
+            )
 
     def open(self) -> int:
         """Opens the log, runs recovery and returns the number of replayed records.

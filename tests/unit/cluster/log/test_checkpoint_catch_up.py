@@ -7,9 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.consensus.messages import Fetch, FetchCheckpoint, encode_envelope
+from rucket.cluster.consensus.messages import (
+    CheckpointPiece,
+    Fetch,
+    FetchCheckpoint,
+    encode_envelope,
+)
 from rucket.cluster.consensus.raft_log import RaftLog
-from rucket.cluster.log import catch_up
+from rucket.cluster.log import catch_up, snapshot_install
 from rucket.cluster.log.catch_up import CatchUp
 from rucket.cluster.log.snapshot_install import (
     SnapshotFetchedError,
@@ -18,6 +23,7 @@ from rucket.cluster.log.snapshot_install import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.checkpoints import CheckpointJob
+from rucket.model.errors import StorageFullError
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -203,3 +209,22 @@ async def test_a_checkpoint_arrives_over_a_link_that_is_too_slow_for_large_chunk
             break
 
     assert is_fetched
+
+
+async def test_a_download_that_does_not_fit_is_removed_and_starts_again(nodes, monkeypatch):
+    source, second, _ = nodes
+    source.checkpoints.take()
+    errors = [StorageFullError("the disk is full")]
+
+    def write_chunk(snapshot, chunk, write=snapshot_install.IncomingSnapshot.write_chunk):
+        if errors:
+            write(snapshot, CheckpointPiece(chunk.position, 0, chunk.size_bytes, chunk.data[:1]))
+            raise errors.pop()
+        return write(snapshot, chunk)
+
+    monkeypatch.setattr(snapshot_install.IncomingSnapshot, "write_chunk", write_chunk)
+
+    assert not await second.fetch_from(source)
+    assert "does not fit" in second.catch_up.problem
+    assert not DISK.list_directory(second.paths.snapshot)
+    assert await second.fetch_from(source)

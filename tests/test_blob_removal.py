@@ -55,6 +55,8 @@ _EXCEPTIONS = {
     "cluster/blobs/surplus_removal.py": {"_delete"},
     # The file is renamed into the quarantine and keeps its bytes.
     "store/blobs/quarantine.py": {"_move_file", "_remove_target", "_store"},
+    # Removes the list of awaited nodes.
+    "cluster/log/replicated_log.py": {"_await_nodes"},
     # Punches holes only into the index file.
     "store/index/free_pages.py": {"_punch"},
     # Probes the file system with an empty file that has no name yet.
@@ -72,6 +74,7 @@ _EXCEPTIONS = {
 }
 
 _WITHOUT_BLOB_FILES = (
+    "cluster/log/awaited_nodes.py",
     "cluster/log/consensus_state.py",
     "cluster/log/snapshot_install.py",
     "cluster/log/raft_log_storage.py",

@@ -93,10 +93,10 @@ def write_checkpoint(
 
 def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) -> CheckpointFile:
     """Like `write_checkpoint`, but writes to the given `path`."""
-    return publish(disk, write_unpublished(disk, path, snapshot, pace))
+    return publish(disk, write_unfinished(disk, path, snapshot, pace))
 
 
-def write_unpublished(disk: Disk, path: str, snapshot: Snapshot, pace: Pace) -> CheckpointFile:
+def write_unfinished(disk: Disk, path: str, snapshot: Snapshot, pace: Pace) -> CheckpointFile:
     """Writes and syncs the temporary file of the checkpoint at `path`. Call `publish` next."""
     position, hlc = applied_position(snapshot)
     temporary_path = path + TEMPORARY_SUFFIX

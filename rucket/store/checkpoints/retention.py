@@ -21,7 +21,7 @@ from rucket.store.checkpoints.files import (
     no_pace,
     publish,
     verify_checkpoint,
-    write_unpublished,
+    write_unfinished,
 )
 from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.space_budget import Purpose, SpaceBudget, reserved_space_error
@@ -153,7 +153,7 @@ class CheckpointManager:
         )
         with self._index.snapshot() as snapshot:
             path = checkpoint_path(self._directory, applied_position(snapshot)[0])
-            written = write_unpublished(self._disk, path, snapshot, pace)
+            written = write_unfinished(self._disk, path, snapshot, pace)
         # The node may trim its log as soon as the file has its final name.
         checkpoint = publish(
             self._disk, written, lambda it: verify_checkpoint(self._disk, it, self._pace)

@@ -61,7 +61,9 @@ def _source(position: int, blob_numbers: list[int], key: bytes) -> BackupSource:
         for number in blob_numbers:
             transaction.put(Table.BLOB_REFERENCES, _blob_id(number), b"\1")
             blobs.finished[_blob_id(number)] = bytes([number]) * 700
-    files = {"rucket.json": b"identity", "keys/list": key, f"keys/{key.decode()}": key}
+    files = {"rucket.json": b"identity", "keys/encryption.json": key}
+    if position == _NEW_POSITION:
+        files["keys/sealing.key"] = key
     return BackupSource("node", 1, files, None, index, blobs)
 
 

@@ -113,10 +113,9 @@ class BucketHolds:
                 return
         self._asked, self._responses = None, {}
         for region in confirmation.reports:
-            if keys or region in confirmation.lagging:
-                self._responses[region] = await self._catch_up.differences(
-                    region, self._bucket, sorted(keys), emptied
-                )
+            self._responses[region] = await self._catch_up.differences(
+                region, self._bucket, sorted(keys), emptied
+            )
         self._asked = self._catch_up.confirmation, keys, emptied
 
     def _region_hold(
@@ -124,7 +123,7 @@ class BucketHolds:
     ) -> Hold | None:
         bucket, key = self._bucket.name, effect.key
         for region, found in self._responses.items():
-            if found.has_newer_settings and region in confirmation.lagging:
+            if found.has_newer_settings:
                 detail = f"new settings for bucket {bucket} have not arrived from region {region}"
                 return Hold(HoldReason.REGION_BEHIND, detail, bucket)
             if key in found.undecided_keys:

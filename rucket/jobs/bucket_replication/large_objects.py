@@ -13,7 +13,7 @@ from rucket.jobs.bucket_replication.comparison import Comparison, MissingVersion
 from rucket.service.bucket_replication.notes import deferred_keys_of, deferred_prefix, stream_name
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.state.commands import StreamNote
-from rucket.state.rows import find_bucket
+from rucket.state.rows import find_bucket, prefix_end
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
@@ -33,6 +33,7 @@ class LargeObjects:
     def __init__(self, sender: Sender) -> None:
         self._sender = sender
         self._in_flight: set[KeyName] = set()
+        self._after = b""  # The held keys up to this note are skipped for one round.
 
     async def step(self) -> int:
         """Sends the missing versions of a single key. Returns 0 if no key is left.
@@ -43,10 +44,13 @@ class LargeObjects:
         """
         sender = self._sender
         with sender.context.index.snapshot() as snapshot:
-            notes = deferred_keys_of(snapshot, sender.name, deferred_prefix(), _NOTES_MAX)
+            notes = deferred_keys_of(
+                snapshot, sender.name, deferred_prefix(), _NOTES_MAX, self._after
+            )
         names = {(bucket_id, pending.after): pending for _, bucket_id, pending in notes}
         held = self._find_holds(notes)
-        sender.held.report(_DEFERRED_PART, next(iter(held.values()), None))
+        if not self._after:
+            sender.held.report(_DEFERRED_PART, next(iter(held.values()), None))
         for name, pending in names.items():
             if name in held:
                 continue
@@ -58,6 +62,10 @@ class LargeObjects:
                 finally:
                     self._in_flight.discard(name)
                 return 1
+        self._after = b""
+        if held and len(notes) == _NOTES_MAX:
+            _, bucket_id, last = notes[-1]
+            self._after = prefix_end(deferred_prefix(bucket_id, last.after)) or b""
         return 0
 
     def _find_holds(

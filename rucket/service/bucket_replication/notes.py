@@ -169,10 +169,10 @@ def defer_key(bucket_id: int, comparison: PendingComparison) -> StreamNote:
 
 
 def deferred_keys_of(
-    snapshot: Snapshot, target: str, prefix: bytes, limit: int
+    snapshot: Snapshot, target: str, prefix: bytes, limit: int, after: bytes = b""
 ) -> list[tuple[bytes, int, PendingComparison]]:
     """Like `comparisons_of`, but returns the deferred keys."""
-    notes = stream_notes(snapshot, stream_name(target), b"", limit, prefix)
+    notes = stream_notes(snapshot, stream_name(target), after, limit, prefix)
     return [
         (key, _NUMBER.unpack_from(key, len(_DEFERRED))[0], COMPARISON.decode(value))
         for key, value in notes

@@ -28,7 +28,7 @@ from rucket.service.geo.rejoining import origin_of
 from rucket.state.causality import is_newer
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
-from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.tombstones import decode_history_key, history_key, is_deleted_by
 
@@ -161,7 +161,10 @@ class Differences:
     ) -> None:
         """Compares a page of the other region's `read_histories` with the local rows."""
         local = bucket_state(snapshot, bucket.name)
-        self.has_newer_settings |= any(_is_newer(each, local) for each in page.buckets)
+        self.has_newer_settings |= any(
+            _is_newer(each, local) and is_merge_needed(snapshot, each, is_needed=False)
+            for each in page.buckets
+        )
         changes = [each for each in page.changes if isinstance(each, SentVersion | SentRemoval)]
         additions = []
 

@@ -20,13 +20,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket.model.comparison_messages import CompareRequest, Offer, Verdict, Verdicts
+from rucket.model.comparison_messages import (
+    CompareRequest,
+    Offer,
+    PeerStatus,
+    StatusQuery,
+    Verdict,
+    Verdicts,
+)
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import HOLDS_VERSION, RECORDED_PURGES_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.holds import HeldError, Hold, HoldReason
 from rucket.model.key_messages import HistoryPosition, KeyRequest, ObjectRef
-from rucket.model.region_messages import Batch
+from rucket.model.region_messages import BARRIER, Batch
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.former_peers import unconfigured_peers
 from rucket.service.geo.key_histories import Differences, read_histories, undecided_keys
@@ -86,6 +93,7 @@ class OldStateGuard:
         self._started_hlc = self._started_ms << LOGICAL_BITS
         if regions:  # The log's clock stays ahead of a wall clock that has stepped back.
             self._started_hlc = max(self._started_hlc, context.index.read(applied_position)[1] + 1)
+        self._barrier_hlcs: dict[str, int] = {}
         self._unchecked = {each.name: _UNCHECKED for each in regions}
 
     # --- The whole region
@@ -161,33 +169,50 @@ class OldStateGuard:
         return None
 
     async def _check_against(self, region: PeerRegion) -> None:
-        context, name = self._context, region.name
+        context, name, local = self._context, region.name, self._context.settings.region
         await self.require_peers()
         # A position that arrives during the handshake could conceal that this region has lost data.
         with context.index.snapshot() as snapshot:
             received = received_position(snapshot, name)
         handshake = await self.handshake(region)
-        if not has_reported_progress(received, handshake, context.settings.region):
+        if name not in self._barrier_hlcs:
+            response = await self.call(name, region.send_changes, Batch(local, (), (BARRIER,)))
+            self._barrier_hlcs[name] = response.barrier_hlc
+        has_backlog = received is None or received.hlc < self._barrier_hlcs[name]
+        if has_backlog or not has_reported_progress(received, handshake, local):
             raise IncompleteStateError(
                 HoldReason.REGION_BEHIND,
-                f"region {name} has not finished backfilling this region. Run `rucket geo status` "
-                "in that region",
+                f"changes from region {name} have not arrived since this region's start. Run "
+                "`rucket geo status` in that region",
             )
-        with context.index.snapshot() as snapshot:
-            peer_compares = handshake.cluster_version >= RECORDED_PURGES_VERSION
-            if not (peer_compares and supports_entities(snapshot)):
-                return
-            state = notes.pair_state(snapshot, name)
-            is_compared = not notes.is_outdated(
-                snapshot, state, state.compared_hlc, context.settings.other_regions
-            )
-        is_recent = state.covers_purges(self._started_ms, handshake.wall_ms)
-        if not (state.compared_hlc and is_compared and is_recent):
+        if not await self._is_compared(region, handshake):
             raise IncompleteStateError(
                 HoldReason.REGIONS_UNCOMPARED,
                 f"this region may have old state, and has not been compared with region {name} "
                 "yet. Run `rucket geo verify`",
             )
+
+    async def _is_compared(self, region: PeerRegion, handshake: RegionHandshake) -> bool:
+        """Returns whether the last comparison still holds, or the regions cannot be compared."""
+        settings = self._context.settings
+        with self._context.index.snapshot() as snapshot:
+            peer_compares = handshake.cluster_version >= RECORDED_PURGES_VERSION
+            if not (peer_compares and supports_entities(snapshot)):
+                return True
+            state = notes.pair_state(snapshot, region.name)
+            if state.inbound is None or notes.is_outdated(
+                snapshot, state, state.compared_hlc, settings.other_regions
+            ):
+                return False
+        if not state.covers_purges(self._started_ms, handshake.wall_ms):
+            return False
+        if len(self.regions) == 1:
+            return True
+        # The peer requests a comparison if a third region has lost changes that the peer still has.
+        query = StatusQuery(state.inbound.sender_hlc, reads_data_status=True)
+        reply = await self.call(region.name, region.compare, CompareRequest(settings.region, query))
+        status = None if reply is None else reply.body
+        return isinstance(status, PeerStatus) and status.trigger.id == state.inbound.trigger_ids[0]
 
     async def handshake(self, region: PeerRegion) -> RegionHandshake:
         """Returns a peer's report.

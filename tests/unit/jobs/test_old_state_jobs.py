@@ -18,13 +18,18 @@ from rucket.model.records import StreamPosition
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, confirmed_by_all
-from rucket.service.geo.comparison.reports import ResolveRequest, request_resolution
+from rucket.service.geo.comparison.reports import (
+    ResolveRequest,
+    request_comparison,
+    request_resolution,
+)
 from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.service.geo.key_histories import read_histories
 from rucket.service.geo.old_state import OldStateGuard
 from rucket.state import commands
 from rucket.state.job_controls import pause_job
 from rucket.state.object_versions import name_of
+from rucket.state.rows import applied_position
 from tests.unit.jobs.compared_regions import empty_regions
 from tests.unit.state.applied_log import OWNER_ID, an_id
 
@@ -46,11 +51,12 @@ class Peer:
     def __init__(self, region, version=None):
         self.name, self._region, self._version = region.name, region, version
         self.compare, self.send_changes = region.compare, region.send_changes
+        self.told_hlc = NEWEST_HLC
 
     def handshake(self, name):
         found = self._region.handshake(name)
         version = self._version or found.cluster_version
-        return msgspec.structs.replace(found, told={name: NEWEST_HLC}, cluster_version=version)
+        return msgspec.structs.replace(found, told={name: self.told_hlc}, cluster_version=version)
 
     def read_keys(self, request):
         return read_histories(self._region.index, self.name, request)
@@ -209,6 +215,50 @@ async def test_a_pass_from_before_a_rollback_confirms_nothing():
 
         await deployment.run()
         assert confirmed_by_all(region.index, [other.name])
+
+
+async def test_a_region_is_trusted_only_after_the_backlog_of_its_peer():
+    async with empty_regions() as (deployment, region, other):
+        await region.verify()
+        peer, stream = Peer(other), RECEIVED_PREFIX + other.name
+        position = StreamPosition(*other.index.read(applied_position))
+        await region.commit(commands.NoteStream, stream, position)
+        peer.told_hlc, guard = position.hlc, OldStateGuard(region.context, [peer])
+        assert not await guard.check()
+        assert guard.hold().reason == "region-behind"
+
+        await peers_of(deployment, region)
+        assert await guard.check()
+
+
+async def test_a_region_is_not_trusted_before_a_comparison_that_it_has_missed():
+    """The peer may have changes of a third region, which no stream will deliver."""
+    async with empty_regions(("eu", "us", "ap")) as (deployment, region, other, _):
+        await region.verify()
+        assert (await guard_of(deployment, region)).hold() is None
+
+        await request_comparison(other.context)
+        guard = await guard_of(deployment, region)
+        assert guard.hold().reason == "regions-uncompared"
+
+        await deployment.run()
+        assert await guard.check()
+
+
+async def test_a_rule_that_no_stream_has_removed_yet_is_not_applied():
+    async with empty_regions() as (deployment, home, other):
+        await home.commit(commands.CreateBucket, "bucket", OWNER_ID, "", "eu")
+        await home.put("key")
+        assert await run_lifecycle(deployment, home, "current") == (0, [])
+        await home.verify()
+        location = other.bucket.bucket_id, "bucket"
+        await other.commit(commands.PutBucketConfiguration, *location, c.LIFECYCLE, None)
+        deployment.clock.now_ms += 3 * TOMBSTONE_MS_MIN
+
+        peers = await peers_of(deployment, home)
+        job = LifecyclePass(home.context, LifecycleMetrics(), regions=peers)
+        assert await job.run() == 0
+        assert [(each.reason, each.scope) for each in job.holds()] == [("region-behind", "bucket")]
 
 
 async def purge(region, guard):

@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from rucket.jobs.bucket_replication import held_keys
+from rucket.jobs.bucket_replication import held_keys, large_objects
 from rucket.jobs.bucket_replication.follower import Follower
 from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
@@ -159,5 +159,20 @@ def test_a_replayed_version_does_not_hide_a_newer_version_from_a_peer(run):
         await region.run()
 
         assert [at for key, at in world.arrived if key == "key"] == [old.hlc, newer.hlc]
+
+    run(story)
+
+
+def test_held_keys_do_not_keep_later_deferred_keys_waiting(run, monkeypatch):
+    monkeypatch.setattr(large_objects, "_NOTES_MAX", 2)
+
+    async def story(world):
+        await put(world, *"abcde")
+        region = Restarted(world)
+        assert await region.run() == []
+
+        region.region_hold, region.undecided = None, set("abcd")
+        arrived = [key for _ in range(6) for key in await region.run()]
+        assert (arrived, region.scopes) == (["e"], {"here/a"})
 
     run(story)

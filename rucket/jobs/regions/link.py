@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.jobs.regions.window import LinkWindow
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
-from rucket.service.geo.early_changes import without_later_grants
+from rucket.service.geo.compatibility.grants import without_later_grants
 from rucket.state.cluster_version import cluster_version
 
 if TYPE_CHECKING:

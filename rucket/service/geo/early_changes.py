@@ -2,8 +2,8 @@
 
 A receiver of cluster version 7 merges identities and bucket settings whole, because it keeps their
 grants pending (`rucket.state.grants.ordering`). It takes only the restricting part of a version's
-ACL and locks. A receiver of an earlier release cannot tell these apart, so the sender leaves out
-everything that is not a revocation. In both cases, the replication stream delivers the rest later.
+ACL and locks. The replication stream delivers the rest later. For a receiver of an earlier
+release, see `rucket.service.geo.compatibility.grants`.
 """
 
 from __future__ import annotations
@@ -32,17 +32,10 @@ from rucket.policy.access_control_list import (
 from rucket.policy.actions import FULL_CONTROL
 from rucket.service.geo.ended_acls import with_acl_of
 from rucket.service.geo.grant_order import record_progress
-from rucket.state.access_effects import (
-    is_credential,
-    may_attribute_overtake,
-    may_document_overtake,
-    revokes,
-    revokes_user,
-)
 from rucket.state.causality import change_timestamps
 from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
-from rucket.state.lock_history import LEGAL_HOLD, RETENTION, lock_attribute_of, without_lifting
+from rucket.state.lock_history import LEGAL_HOLD, RETENTION, without_lifting
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_bucket
@@ -74,7 +67,7 @@ async def receive_early_changes(
             else each
             for each in batch.changes
         ]
-        return _without_gaps(batch, states, changes)
+        return without_gaps(batch, states, changes)
 
     selected, sources = await context.index.query(select)
     response = await merge(msgspec.structs.replace(selected, order=None))
@@ -136,7 +129,7 @@ def _stored_part(
         return sent
     # The timestamp lets the complete ACL replace this one when the stream delivers it.
     changed = {**change_timestamps(remote), "acl": stamps["acl"] - 1}
-    return _with_attributes(sent, {"acl": encode_configuration(common)}, changed)
+    return with_attributes(sent, {"acl": encode_configuration(common)}, changed)
 
 
 def _common_acl(first: ObjectMetadata, second: ObjectMetadata) -> AccessControlList:
@@ -157,90 +150,17 @@ def _includes(wider: Grant, narrower: Grant) -> bool:
     return (wider.grantee_id, wider.group) == (narrower.grantee_id, narrower.group)
 
 
-def _with_attributes(
+def with_attributes(
     sent: SentVersion, values: Mapping[str, Any], changed: dict[str, int]
 ) -> SentVersion:
+    """Returns a version's message with other attribute values and change timestamps."""
     assert sent.metadata.history is not None, "the version has been changed"
     history = msgspec.structs.replace(sent.metadata.history, changed=changed)
     metadata = msgspec.structs.replace(sent.metadata, **values, history=history)
     return msgspec.structs.replace(sent, metadata=metadata, former_names=())
 
 
-def for_earlier_release(batch: Batch, cleared: Collection[int], complete_hlc: int) -> Batch:
-    """Limits a batch to revocations, and to changes that overtake nothing in their scope.
-
-    Args:
-        cleared: The timestamps of the changes whose scope has no earlier changes waiting.
-        complete_hlc: The timestamp up to which all changes have arrived.
-    """
-
-    def is_cleared(hlc: int) -> bool:
-        return hlc <= complete_hlc or hlc in cleared
-
-    states = [_revoking_settings(each, is_cleared, complete_hlc) for each in batch.buckets]
-    changes = [_revoking_change(each, is_cleared) for each in batch.changes]
-    return _without_gaps(batch, states, changes)[0]
-
-
-def without_later_grants(batch: Batch, complete_hlc: int) -> Batch:
-    """Keeps a batch of objects from carrying a bucket's later grants to an earlier release.
-
-    Args:
-        complete_hlc: The timestamp up to which all changes have arrived.
-    """
-    if any(isinstance(each, SentBucket) for each in batch.changes):
-        return batch
-    states = (
-        _revoking_settings(each, lambda hlc: hlc <= complete_hlc, complete_hlc) or each
-        for each in batch.buckets
-    )
-    return msgspec.structs.replace(batch, buckets=tuple(states))
-
-
-def _revoking_change(change: SentChange, is_cleared: Callable[[int], bool]) -> SentChange | None:
-    match change:
-        case SentUser():
-            return change if revokes_user(change.user) else None
-        case SentAccessKey():
-            return None if change.secret else change
-        case SentEntity(entity=entity):
-            # A credential must not exist without its limits, which may have been left out.
-            is_safe = revokes(entity) or (
-                is_cleared(entity.newest_hlc) and not is_credential(entity)
-            )
-            return change if is_safe else None
-        case SentVersion(metadata=metadata) if metadata.history is not None:
-            stamps, changed = metadata.history.changed, {}
-            for name, hlc in stamps.items():
-                # The history of a lock is sent together with the lock, or not at all.
-                subject = lock_attribute_of(name) or name
-                if is_cleared(stamps.get(subject, hlc)) or may_attribute_overtake(
-                    subject, metadata
-                ):
-                    changed[name] = hlc
-            return _with_attributes(change, {}, changed) if changed else None
-        case _:
-            return change if isinstance(change, SentBucket) else None
-
-
-def _revoking_settings(
-    state: BucketState, is_cleared: Callable[[int], bool], complete_hlc: int
-) -> BucketState | None:
-    """Leaves documents out together with their timestamps, so the receiver keeps its own."""
-    bucket = state.bucket
-    if bucket is None or max(state.removed.values(), default=0) > complete_hlc:
-        return None
-    changed = {
-        name: hlc
-        for name, hlc in state.changed.items()
-        if is_cleared(hlc) or hlc == bucket.created_hlc or may_document_overtake(bucket, name)
-    }
-    documents = {name: value for name, value in bucket.configurations.items() if name in changed}
-    bucket = msgspec.structs.replace(bucket, configurations=documents)
-    return msgspec.structs.replace(state, bucket=bucket, changed=changed)
-
-
-def _without_gaps(
+def without_gaps(
     batch: Batch, states: list[BucketState | None], changes: list[SentChange | None]
 ) -> tuple[Batch, list[int]]:
     """Returns a batch without the missing buckets and changes, and each change's former index."""

@@ -24,7 +24,7 @@ from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.region_messages import PROTOCOL_VERSION, Result
 from rucket.ports.jobs import JobName
-from rucket.service.geo.early_changes import for_earlier_release
+from rucket.service.geo.compatibility.grants import for_earlier_release
 from rucket.service.geo.grant_order import (
     catching_up_sync,
     delivery_report,

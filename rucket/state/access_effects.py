@@ -20,7 +20,7 @@ from rucket.model.quotas import QUOTA
 from rucket.model.replication import REPLICATION
 from rucket.policy.access_control_list import stored_acl
 from rucket.state import service_keys, session_kinds
-from rucket.state.entities import is_denial
+from rucket.state.entities import find_entity, is_denial
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
 from rucket.state.key_uses import KEY_USE
@@ -30,6 +30,7 @@ from rucket.state.object_lock import COMPLIANCE
 if TYPE_CHECKING:
     from rucket.model.entities import Entity
     from rucket.model.records import BucketInfo, ObjectMetadata, User
+    from rucket.ports.index import Snapshot
 
 
 @enum.unique
@@ -155,7 +156,8 @@ def only_replaces_key(entity: Entity, *, is_new: bool) -> bool:
     """Returns whether an entity creates or deletes a service key, or replaces the key's secret.
 
     Like a new access key, such a change gives the key's user no permission. Enabling a key, or
-    widening its policy or its lifetime, lifts a restriction and remains a grant.
+    widening its policy or its lifetime, lifts a restriction and remains a grant. If the
+    entity is new to this region, `key_grant_hlcs` finds those changes.
 
     Args:
         is_new: Whether this region had no earlier value of the entity.
@@ -167,10 +169,31 @@ def only_replaces_key(entity: Entity, *, is_new: bool) -> bool:
     return is_new or is_deleted or kind is service_keys.SERVICE_KEY
 
 
-def retires_record(entity: Entity) -> bool:
-    """Returns whether an entity deletes an IAM record or disables a group."""
-    is_marker = entity.key.kind in (kinds.DELETED.number, kinds.GROUP_DISABLED.number)
-    return is_marker and revokes(entity)
+def key_grant_hlcs(snapshot: Snapshot, key_id: str, instance: str) -> set[int]:
+    """Returns the timestamps of the changes that may have widened a service key since its creation.
+
+    A region can receive such a change without ever having seen the key's original properties.
+    """
+    keys = [kind.key(key_id, instance) for kind in _PROPERTIES.values()]
+    properties = [each for key in keys if (each := find_entity(snapshot, key)) and each.value]
+    record, others = service_keys.SERVICE_KEY.get(snapshot, key_id), []
+    if record is not None and record.instance == instance:
+        owned = service_keys.OWNED_KEY.key(record.user_id, key_id)
+        keys = [service_keys.SERVICE_KEY.key(key_id), owned]
+        others = [each for key in keys if (each := find_entity(snapshot, key)) and each.value]
+    # The creation writes all these entities, so the oldest entity has its timestamp.
+    created_hlc = min((each.newest_hlc for each in properties + others), default=0)
+    return {each.newest_hlc for each in properties if may_grant(each)} - {created_hlc}
+
+
+def deletes_record(entity: Entity) -> bool:
+    """Returns whether an entity deletes an IAM record."""
+    return entity.key.kind == kinds.DELETED.number and revokes(entity)
+
+
+def disables_group(entity: Entity) -> bool:
+    """Returns whether an entity disables a group."""
+    return entity.key.kind == kinds.GROUP_DISABLED.number and revokes(entity)
 
 
 def is_credential(entity: Entity) -> bool:

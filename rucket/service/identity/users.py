@@ -23,7 +23,8 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
-from rucket.state.grants.earlier_rows import current_rows
+from rucket.state.access_effects import key_grant_hlcs
+from rucket.state.grants.earlier_rows import EarlierRows, current_rows
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import type_count
 from rucket.state.iam.lookups import tags_of_user
@@ -119,11 +120,13 @@ def _service_key(snapshot: Snapshot, access_key_id: str) -> ServiceKey | None:
     """Returns a current service key, with the restrictions that it had in the given state."""
     current = current_rows(snapshot)
     key = find_service_key(current, access_key_id)
-    if key is None or current is snapshot:
+    if key is None or not isinstance(snapshot, EarlierRows):
         return key
     earlier = find_service_key(snapshot, access_key_id)
     if earlier is None or earlier.record.instance != key.record.instance:
-        return key
+        # The key may have been widened before it arrived, and its original limits are then unknown.
+        grant_hlcs = key_grant_hlcs(current, access_key_id, key.record.instance)
+        return None if snapshot.is_any_pending(grant_hlcs) else key
     return earlier._replace(record=key.record)
 
 

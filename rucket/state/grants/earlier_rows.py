@@ -15,7 +15,7 @@ from typing_extensions import override
 
 from rucket.model.feature_versions import GRANT_TIMES_VERSION
 from rucket.ports.index import Snapshot, Table
-from rucket.state.access_effects import retires_record
+from rucket.state.access_effects import deletes_record, disables_group
 from rucket.state.cluster_version import cluster_version
 from rucket.state.entities import ENTITY
 from rucket.state.grants.pending_grants import pending_grants
@@ -29,29 +29,37 @@ if TYPE_CHECKING:
 NOW_HLC: Final = 2**64
 """Selects the current state in `EarlierRows`."""
 
+_OLDEST_HLC: Final = 1
+"""Selects the state that lacks the whole merge of every pending grant."""
+
 
 class ReplacedRows:
     """The earlier values of the identity rows.
 
     Attributes:
+        awaited: The timestamps of the pending changes, in ascending order.
         ends: The timestamps at which the earlier states ended, in ascending order. A state during
             which its region changed no object protects no object, and is left out.
-        values: For each row, the timestamp of each grant that replaced it and the replaced value,
-            in the order of the merges.
-        restores_records: Whether a state includes the groups and policies that were deleted or
-            disabled after its end. Earlier cluster versions do not keep all their values.
+        values: For each row, the pending timestamps of each grant that replaced it and the replaced
+            value, in the order of the merges.
+        restores_records: Whether a state includes the groups and policies that were deleted
+            after its end. Earlier cluster versions do not keep all their values.
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
         grants = [grant for grant in pending_grants(snapshot).values() if grant.rows]
-        changes = sorted((grant.awaited[0] for grant in grants), key=lambda each: each.hlc)
-        self.ends = [each.hlc for each in changes[:1]]
+        changes = [each for grant in grants for each in grant.awaited]
+        changes.sort(key=lambda each: each.hlc)
+        self.awaited = [each.hlc for each in changes]
+        # A merge can also contain changes that precede the first pending change.
+        self.ends = [_OLDEST_HLC, self.awaited[0]] if changes else []
         self.ends += [new.hlc for old, new in pairwise(changes) if not new.directly_follows(old)]
-        self.values: dict[tuple[Table, bytes], list[tuple[int, bytes | None]]] = {}
+        self.values: dict[tuple[Table, bytes], list[tuple[set[int], bytes | None]]] = {}
         for grant in grants:
+            pending = {each.hlc for each in grant.awaited}
             for row in grant.rows:
                 history = self.values.setdefault((row.table, row.key), [])
-                history.append((grant.awaited[0].hlc, row.value))
+                history.append((pending, row.value))
         self._sorted = sorted(self.values)
         self.restores_records = cluster_version(snapshot) >= GRANT_TIMES_VERSION
 
@@ -59,6 +67,15 @@ class ReplacedRows:
         """Returns the end of the newest state that lacks the change with this timestamp."""
         count = bisect_right(self.ends, hlc)
         return self.ends[count - 1] if count else None
+
+    def start_of(self, hlc: int) -> int:
+        """Returns the start of the state in which the change with this timestamp was made.
+
+        Only a pending change starts a state, because the time before any other change is not
+        checked separately.
+        """
+        count = bisect_right(self.awaited, hlc)
+        return self.awaited[count - 1] if count else _OLDEST_HLC
 
     def keys_between(self, table: Table, start: bytes, stop: bytes | None) -> list[bytes]:
         """Returns the keys in a range that have earlier values."""
@@ -72,8 +89,9 @@ class EarlierRows(Snapshot):
 
     Attributes:
         current: The underlying snapshot.
-        since_hlc: The newest pending change that the rows which have been read include, or 0. The
-            states since then look the same to this reader, so they need not be checked.
+        since_hlc: The start of the state with the newest change that the rows which have been read
+            include, or 0. The states since then look the same to this reader, so they need not be
+            checked.
     """
 
     def __init__(self, snapshot: Snapshot, replaced: ReplacedRows, end_hlc: int) -> None:
@@ -81,6 +99,10 @@ class EarlierRows(Snapshot):
         self.since_hlc = 0
         self._replaced = replaced
         self._end_hlc = end_hlc
+
+    def is_any_pending(self, timestamps: set[int]) -> bool:
+        """Returns whether a change with one of these timestamps is pending in the current state."""
+        return not timestamps.isdisjoint(self._replaced.awaited)
 
     @override
     def get(self, table: Table, key: bytes) -> bytes | None:
@@ -94,24 +116,33 @@ class EarlierRows(Snapshot):
 
     def _stored(self, table: Table, key: bytes) -> bytes | None:
         current = self.current.get(table, key)
-        history = [*self._replaced.values.get((table, key), ()), (NOW_HLC, current)]
-        before: bytes | None
-        for (grant_hlc, before), (_, after) in pairwise(history):
+        history = self._replaced.values.get((table, key), [])
+        entities = [
+            ENTITY.decode(value) if table is Table.ENTITIES and value else None
+            for value in (*(value for _, value in history[1:]), current)
+        ]
+        for position, (pending, before) in enumerate(history):
+            entity = entities[position]
+            if entity is not None and disables_group(entity):
+                continue  # Disabling can be repeated, so the group may have been disabled earlier.
             # One merge can contain changes that were made long apart.
-            own_hlc = ENTITY.decode(after).newest_hlc if table is Table.ENTITIES and after else 0
-            if not self._includes(max(grant_hlc, own_hlc)):
+            hlc = min(pending) if entity is None else entity.newest_hlc
+            # A lost change waits for the later change that has replaced it.
+            later = {each.newest_hlc for each in entities[position + 1 :] if each}
+            if not self._includes(max([hlc, *(later & pending)])):
                 return before
-        if table is Table.ENTITIES and current is not None and self._replaced.restores_records:
+        if (entity := entities[-1]) is not None and self._replaced.restores_records:
             # Such a revocation is never pending, but usually follows a pending replacement.
-            entity = ENTITY.decode(current)
-            if retires_record(entity) and not self._includes(entity.newest_hlc):
+            is_recent = entity.newest_hlc >= self._replaced.awaited[0]
+            if is_recent and deletes_record(entity) and not self._includes(entity.newest_hlc):
                 return None
         return current
 
     def _includes(self, hlc: int) -> bool:
-        if self._replaced.ends[0] <= hlc < self._end_hlc:
-            self.since_hlc = max(self.since_hlc, hlc)
-        return hlc < self._end_hlc
+        if max(hlc, _OLDEST_HLC) >= self._end_hlc:
+            return False
+        self.since_hlc = max(self.since_hlc, self._replaced.start_of(hlc))
+        return True
 
     @override
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:

@@ -37,7 +37,12 @@ from rucket.model.feature_versions import (
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
 from rucket.model.records import Record
 from rucket.ports.index import Table
-from rucket.state.access_effects import ORDERED_DOCUMENTS, may_grant, only_replaces_key
+from rucket.state.access_effects import (
+    ORDERED_DOCUMENTS,
+    key_grant_hlcs,
+    may_grant,
+    only_replaces_key,
+)
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     MergeAccessKey,
@@ -67,7 +72,7 @@ from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rucket.model.grant_order import DeliveryProgress
     from rucket.ports.index import Snapshot, Transaction
@@ -152,6 +157,8 @@ def _identity_grant(command: Command, replaced: Replaced, snapshot: Snapshot) ->
             is_exempt = not keys_wait and only_replaces_key(entity, is_new=before is None)
             if may_grant(entity) and not is_exempt:
                 timestamps.add(entity.newest_hlc)
+            elif is_exempt and before is None:
+                timestamps |= key_grant_hlcs(snapshot, entity.key.owner, entity.key.name)
         elif keys_wait and table is Table.ACCESS_KEYS and isinstance(command, MergeAccessKey):
             timestamps.add(command.changed_hlc)
     return PendingGrant(_awaiting(timestamps), rows=tuple(rows))
@@ -285,7 +292,12 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
         documents.pop(EARLIER_ACCESS, None)
         if pending:
             is_timed = cluster_version(transaction) >= GRANT_TIMES_VERSION
-            earlier = _earlier_access(list(pending.values()), is_timed=is_timed)
+            state = bucket_state(transaction, name)
+            changed_hlcs = {
+                each: max(document_timestamps(state, [each]), default=0)
+                for each in ORDERED_DOCUMENTS
+            }
+            earlier = _earlier_access(list(pending.values()), changed_hlcs, is_timed=is_timed)
             documents[EARLIER_ACCESS] = (
                 EARLIER_ACCESS_CODEC.encode(earlier)
                 if is_timed
@@ -296,25 +308,47 @@ def _store_earlier_access(names: Iterable[str], transaction: Transaction) -> Non
             transaction.put(Table.BUCKETS, name.encode(), BUCKET.encode(changed))
 
 
-def _earlier_access(grants: list[PendingGrant], *, is_timed: bool) -> EarlierAccess:
+def _earlier_access(
+    grants: list[PendingGrant], changed_hlcs: Mapping[str, int], *, is_timed: bool
+) -> EarlierAccess:
     """Returns the distinct states through which a bucket has passed, newest first.
 
     Args:
-        is_timed: Whether to leave out each state during which no object of the bucket changed.
+        changed_hlcs: The timestamp of each document's last change.
+        is_timed: Whether the states follow the timestamps of the changes. A state during which no
+            object of the bucket changed is then left out.
     """
     states: list[dict[str, bytes | None]] = []
     state: dict[str, bytes | None] = {}
     ends: dict[int, int] = {}
     for position, grant in reversed(list(enumerate(grants))):
-        state = state | grant.documents
+        newer, state = state, state | grant.documents
         previous = grants[position - 1].awaited[0]
         if is_timed and position and grant.awaited[-1].directly_follows(previous):
             continue
-        if len(states) <= EARLIER_STATES_MAX:
-            if state not in states:
-                states.append(state)
-            number = states.index(state)
-            ends[number] = max(ends.get(number, 0), grant.awaited[-1].hlc)
+        steps = _steps_within(grant, changed_hlcs) if is_timed else ()
+        for documents, end_hlc in (*steps, (grant.documents, grant.awaited[-1].hlc)):
+            if len(states) <= EARLIER_STATES_MAX:
+                if (each := newer | documents) not in states:
+                    states.append(each)
+                number = states.index(each)
+                ends[number] = max(ends.get(number, 0), end_hlc)
     if len(states) > EARLIER_STATES_MAX:
         return EarlierAccess(({ACL: None, POLICY: None}, state))
     return EarlierAccess(tuple(states), tuple(ends.values()))
+
+
+def _steps_within(
+    grant: PendingGrant, changed_hlcs: Mapping[str, int]
+) -> Iterator[tuple[dict[str, bytes | None], int]]:
+    """Yields the replaced documents and the end of each state between the changes of one merge."""
+    # A later merge has overwritten the timestamps of these documents, so each may have come last.
+    unknown = [name for name in grant.documents if changed_hlcs[name] > grant.awaited[-1].hlc]
+    for position, change in reversed(list(enumerate(grant.awaited))):
+        if position and change.directly_follows(grant.awaited[position - 1]):
+            continue
+        known = (name for name in grant.documents if name not in unknown)
+        later = [name for name in known if changed_hlcs[name] >= change.hlc]
+        for names in (later, *([*later, name] for name in unknown)):
+            if 0 < len(names) < len(grant.documents):
+                yield {name: grant.documents[name] for name in names}, change.hlc

@@ -158,11 +158,14 @@ class Reader:
         return self
 
     async def add_bucket_policy(self):
+        await self.put_bucket_policy()
+        await self.account.link.run_lane()
+
+    async def put_bucket_policy(self):
         principal = {"AWS": self._requester().arn}
         allow = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::own/*"}
         text = json.dumps({"Statement": [{**allow, "Principal": principal}]})
         await self.account.eu.configure(POLICY, text.encode(), "own")
-        await self.account.link.run_lane()
 
     async def delete_user_policy(self):
         await self.account.admin.DeleteUserPolicy(**ADA, PolicyName="read")

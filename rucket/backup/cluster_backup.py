@@ -49,6 +49,8 @@ from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verification import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.checkpoints.snapshot_space import guard_space
+from rucket.store.checkpoints.metadata_space import MetadataSpace
+from rucket.store.space_budget import Purpose, SpaceBudget
 from rucket.store.rebuilding import put_rows
 from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.s3_client.backup_bucket import S3Location
@@ -162,14 +164,14 @@ async def back_up_cluster(
     run = tasks.run_blocking
     if context.cluster is not None:
         await context.cluster.read_barrier()
-    index_path, disk = settings.storage.directory.index, host.open_disk()
+    disk = host.open_disk()
     async with _locked(tasks, target), _hold_gc_watermark(settings, context, disk):
         with _scratch_directory(settings, disk) as scratch:
             existing_backups = await run(complete_backups, target)
             # Backup names must sort in creation order, even if a clock was wrong.
             newest_ms = max(map(backup_time_ms, existing_backups), default=0)
             created_ms = max(context.clock.wall_ms(), newest_ms + 1)
-            checkpoint = await run(_dump_index, host, index_path, scratch, bool(existing_backups))
+            checkpoint = await run(_dump_index, host, settings, scratch, bool(existing_backups))
             sealing_key = context.settings.sealing_key
             initial_backup = ClusterBackup(
                 backup_name_at(created_ms),
@@ -192,14 +194,14 @@ async def back_up_cluster(
         return BackupResult(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
 
 
-def _dump_index(host: Host, index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
+def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
     """Writes all index rows to a checkpoint in `scratch`.
 
     Fails if the store is being restored or may need a restore, because a new backup could expire
     the older backups needed for that restore.
     """
     # This runs on a worker thread, so it needs its own connection.
-    with host.read_index(index_path) as index, index.snapshot() as snapshot:
+    with host.read_index(settings.storage.directory.index) as index, index.snapshot() as snapshot:
         name = ordered(STREAM)
         if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
             raise BackupTargetError(
@@ -213,7 +215,24 @@ def _dump_index(host: Host, index_path: str, scratch: str, has_backups: bool) ->
                 "choose another backup target"
             )
         disk = host.open_disk()
+        if (usage := index.disk_usage()) is not None:
+            _check_budget(settings, disk, usage.rows_bytes)
         return write_checkpoint(disk, scratch, snapshot, guard_space(disk, index, scratch))
+
+
+def _check_budget(settings: Settings, disk: Disk, rows_bytes: int) -> None:
+    """Refuses a copy of the index that would take the space for deletes or for a checkpoint."""
+    directory = settings.storage.directory
+    if settings.database.is_enabled:  # The node writes no checkpoints.
+        budget = SpaceBudget.measure(disk, directory.root)
+    else:
+        paths = directory.root, directory.log, directory.checkpoints
+        budget = MetadataSpace(disk, *paths, lambda: rows_bytes).measure().budget
+    if (missing_bytes := rows_bytes - budget.available_bytes(Purpose.METADATA)) > 0:
+        raise StorageFullError(
+            f"the backup needs {missing_bytes:,} more bytes of free space in {directory.root} for "
+            "a temporary copy of the index. Delete objects or add disk space"
+        )
 
 
 @asynccontextmanager

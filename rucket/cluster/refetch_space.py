@@ -59,9 +59,11 @@ class RefetchSpace:
         devices, needed_bytes = self._devices(storage_class), size_bytes + unfinished_bytes
         if not devices:
             return None  # The write reports why no device is usable.
+        data_directory = self._data_directory()
+        devices = {number: each.beside(data_directory) for number, each in devices.items()}
         number = max(devices, key=lambda each: devices[each].available_bytes(Purpose.BACKGROUND))
         budget = devices[number]
-        if self._data_directory().allows(Purpose.DATA):
+        if data_directory.allows(Purpose.DATA):
             if self._fits(budget, Purpose.BACKGROUND, needed_bytes):
                 allowed = (
                     each.allows(Purpose.BACKGROUND, needed_bytes) for each in devices.values()

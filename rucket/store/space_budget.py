@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import enum
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import StorageFullError
@@ -77,6 +77,15 @@ class SpaceBudget:
     def of_usage(cls, used_bytes: int, size_bytes: int) -> SpaceBudget:
         """Returns the budget of a file system that another process has measured."""
         return cls(size_bytes - used_bytes, size_bytes)
+
+    def beside(self, data_directory: SpaceBudget) -> SpaceBudget:
+        """Returns this budget with the data directory's held space, if they may share a disk.
+
+        Disks of the same size count as shared. This also covers the disks of similar peers, which
+        have the same index. The size of a copy-on-write file system varies slightly.
+        """
+        is_shared = math.isclose(self.capacity_bytes, data_directory.capacity_bytes, rel_tol=0.01)
+        return replace(self, held_bytes=data_directory.held_bytes) if is_shared else self
 
     @property
     def reserve_bytes(self) -> int:

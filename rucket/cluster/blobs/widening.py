@@ -32,6 +32,7 @@ class WideningPolicy:
         delay_s: how long to wait before re-encoding. Throughout this time, all nodes must be
             reachable and the placement must not change.
         local_usage: returns the used and total space of this node. This call blocks.
+        hold_space: adds the space for the next checkpoint to a node's budget. This call blocks.
     """
 
     def __init__(
@@ -41,12 +42,14 @@ class WideningPolicy:
         clock: Clock,
         delay_s: float,
         local_usage: Callable[[], DiskUsage],
+        hold_space: Callable[[SpaceBudget], SpaceBudget] = lambda budget: budget,
     ) -> None:
         self._members = members
         self._redundancy = redundancy
         self._clock = clock
         self._delay_s = delay_s
         self._local_usage = local_usage
+        self._hold_space = hold_space
         self._map = members.map
         self._wanted = self._wanted_profile()
         self._stable_since_s = clock.monotonic_s()
@@ -81,6 +84,7 @@ class WideningPolicy:
     def has_capacity(self, *, is_at_risk: bool) -> bool:
         """See `Widening.has_capacity`."""
         nodes = [SpaceBudget.of_usage(*self._local_usage()), *peer_budgets(self._members)]
+        nodes = [None if each is None else self._hold_space(each) for each in nodes]
         if is_at_risk:
             reachable = [each for each in nodes if each is not None]
             return has_majority_with_space(reachable, Purpose.REPAIR)

@@ -16,7 +16,7 @@ from rucket.runtime.system import SystemClock
 from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
-from rucket.store.space_budget import SpaceBudget
+from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -66,6 +66,19 @@ def data_directory_budget(
     if settings.database.is_enabled:  # The node writes no checkpoints.
         return partial(SpaceBudget.measure, disk, directory.root)
     return metadata_space(disk, directory, rows_bytes).budget
+
+
+def hold_checkpoint_space(
+    settings: Settings, resources: JobResources, device: SpaceBudget
+) -> SpaceBudget:
+    """Returns a device's budget with the space that the next checkpoint needs. This call blocks."""
+    if device.allows(Purpose.BACKGROUND, device.capacity_bytes // 2):
+        return device  # An index that is stored on this disk is smaller than the free space.
+    measure = data_directory_budget(settings, resources.disk, resources.index_size_bytes)
+    try:
+        return device.beside(measure())
+    except (OperatingError, FileNotFoundError):
+        return device  # The node reports a failed data directory.
 
 
 class CheckpointThrottle:

@@ -18,7 +18,7 @@ from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_ou
 from rucket.daemon.membership.index_freshness import IndexFreshness
 from rucket.daemon.wiring.audit import build_audit_deliveries
 from rucket.daemon.wiring.bucket_replication import build_replication
-from rucket.daemon.wiring.checkpoints import build_checkpoints
+from rucket.daemon.wiring.checkpoints import build_checkpoints, hold_checkpoint_space
 from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.pacing import build_governor
@@ -204,7 +204,7 @@ def _cluster_jobs(
     local, rate = ports.devices.blobs, cluster.repair_max_bytes_per_s
     layout_check = StripeLayoutCheck(local, members)
     widening = WideningPolicy(
-        members, cluster.redundancy, context.clock, cluster.out_after_s, _local_usage(resources)
+        members, cluster.redundancy, context.clock, cluster.out_after_s, _local_usage(resources), partial(hold_checkpoint_space, settings, resources)
     )
     return [
         *repair.jobs,

@@ -30,6 +30,7 @@ from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.wiring.checkpoints import hold_checkpoint_space
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import open_blocking_index
 from rucket.daemon.wiring.listeners import serve_nodes
@@ -270,9 +271,9 @@ class ReplicaParts:
     metrics: RepairMetrics
 
 
-def _repair_space_bytes(local: NodeBlobs) -> float:
+def _repair_space_bytes(settings: Settings, resources: JobResources, local: NodeBlobs) -> float:
     """Without a usable device, there is no limit, so that the write reports the cause."""
-    budgets = local.budgets().values()
+    budgets = [hold_checkpoint_space(settings, resources, each) for each in local.budgets().values()]
     return max((each.available_bytes(Purpose.REPAIR) for each in budgets), default=math.inf)
 
 
@@ -312,7 +313,7 @@ def build_replica_repair(
         lock=resources.threads.lock(),
         on_replaced=on_replaced,
         on_unrecoverable=on_unrecoverable,
-        available_bytes=partial(_repair_space_bytes, local),
+        available_bytes=partial(_repair_space_bytes, settings, resources, local),
     )
     repairer = ReplicaRepairer(ports)
     scanned = open_node_devices(

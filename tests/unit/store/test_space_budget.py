@@ -65,3 +65,11 @@ def test_a_fuller_disk_refetches_only_a_small_loss():
     assert space.claim("STANDARD", 8 * MIB, 0) == 0
     with pytest.raises(HeldError):
         space.claim("STANDARD", 8 * MIB, 0)
+
+
+def test_a_refetched_object_must_fit_beside_the_next_checkpoint_on_a_shared_disk():
+    shared = SpaceBudget(600 * MIB, GIB, held_bytes=300 * MIB)
+    with pytest.raises(HeldError):
+        refetch_space(600, data_directory=shared).claim("STANDARD", 300 * MIB, 0)
+    separate = SpaceBudget(600 * MIB, 2 * GIB, held_bytes=300 * MIB)
+    assert refetch_space(600, data_directory=separate).claim("STANDARD", 300 * MIB, 0) is None

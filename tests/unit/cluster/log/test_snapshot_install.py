@@ -21,7 +21,7 @@ from rucket.store.checkpoints.files import list_checkpoints, write_dump
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
-from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
+from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.wal.reader import log_start
 from tests.unit.state.applied_log import AppliedLog
 
@@ -174,7 +174,7 @@ async def test_a_node_starts_without_a_snapshot_that_does_not_fit(tmp_path, monk
 async def test_committed_rows_may_use_the_space_of_their_snapshot(tmp_path, monkeypatch):
     with _built(tmp_path, RowVersions(bytearray(SIZE_BYTES))) as node:
         position = _fall_behind(node)
-        _fail_while(monkeypatch, SqliteIndex, "sync", (tmp_path / "seed/checkpoint").exists)
+        _fail_while(monkeypatch, node.index, "sync", (tmp_path / "seed/checkpoint").exists)
 
         _open(node)
 

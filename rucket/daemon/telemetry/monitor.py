@@ -152,7 +152,9 @@ class Monitor:
         lags = readings.series("rucket_bucket_replication_lag_seconds")
         return NodeStatus(
             version=self._context.settings.version,
-            root_key_checksum=root_key_checksum(self._context.settings),
+            root_key_checksum=root_key_checksum(
+                self._context.settings, self._context.settings.node_checksum_key
+            ),
             started_ms=self._state.watch.started_ms,
             sampled_ms=now_ms,
             devices=tuple(

@@ -59,6 +59,7 @@ from rucket.jobs.event_delivery import STREAM as EVENTS
 from rucket.model.commit_ids import rank_of
 from rucket.model.compatibility import BucketCompatibility
 from rucket.model.errors import CorruptionError
+from rucket.net.cluster.member_identity import derive_key
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.net.unix_sockets import UnixSockets
@@ -110,6 +111,8 @@ from rucket.wire.s3.server_access_log import ServerAccessLog
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from pydantic import SecretStr
 
     from rucket.config.settings import Settings
     from rucket.datadir.data_directory import DataDirectory
@@ -572,6 +575,10 @@ def _build_client(
     return GatewayParts(context, tasks, commits, index, devices, cluster)
 
 
+def _checksum_key(secret: SecretStr | None) -> bytes:
+    return b"" if secret is None else derive_key(secret.get_secret_value(), "root key checksum")
+
+
 def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int) -> ServiceSettings:
     local_region = settings.server.region
     scheme = "http" if settings.server.tls_cert is None else "https"
@@ -591,6 +598,8 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
             for issuer in settings.auth.issuers
         },
         sealing_key=settings.auth.sealing_key_bytes or directory.read_sealing_key(),
+        node_checksum_key=_checksum_key(settings.cluster.secret),
+        region_checksum_key=_checksum_key(settings.geo.secret),
         version=VERSION,
         node_id=directory.read_identity().node_id,
         started_at_ms=now_ms,

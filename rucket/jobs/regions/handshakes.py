@@ -77,7 +77,8 @@ class Handshakes:
         self._performed_at_s = self._clock.monotonic_s()
         self.replicated = handshake.replicated
         self.peer_version = handshake.cluster_version
-        same_or_unknown = root_key_checksum(self._ports.gateway.settings), b""
+        settings = self._ports.gateway.settings
+        same_or_unknown = root_key_checksum(settings, settings.region_checksum_key), b""
         differ = handshake.root_key_checksum not in same_or_unknown
         self._ports.observer.compared_root_keys(name, differ=differ)
         ahead_ms = self._clock.wall_ms() - handshake.wall_ms

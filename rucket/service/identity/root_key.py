@@ -6,7 +6,7 @@ loses access in a failover, and a key that was replaced after a leak still works
 
 from __future__ import annotations
 
-import hashlib
+import hmac
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -15,13 +15,15 @@ if TYPE_CHECKING:
 _SIZE_BYTES: Final = 4
 
 
-def root_key_checksum(settings: ServiceSettings) -> bytes:
-    """Returns a short digest of the root key, or nothing if the settings have no root user.
+def root_key_checksum(settings: ServiceSettings, shared_key: bytes) -> bytes:
+    """Returns a short HMAC of the root key, or nothing if there is no root user or shared key.
 
-    The digest helps to guess a weak secret, so send it only to authenticated nodes and regions.
+    Args:
+        shared_key: A key that only the compared parties have. Without that key, the checksum does
+            not help to guess the root key.
     """
     for user in settings.users:
-        if user.is_root:
+        if user.is_root and shared_key:
             text = f"rucket root key\0{user.access_key_id}\0{user.secret_access_key}"
-            return hashlib.sha256(text.encode()).digest()[:_SIZE_BYTES]
+            return hmac.digest(shared_key, text.encode(), "sha256")[:_SIZE_BYTES]
     return b""

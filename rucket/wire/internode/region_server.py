@@ -150,7 +150,7 @@ async def _handshake(request: AdmittedRequest) -> RegionHandshake:
         epoch,
         claimed,
         0 if sent is None else sent.hlc,
-        root_key_checksum(context.settings),
+        root_key_checksum(context.settings, context.settings.region_checksum_key),
     )
 
 

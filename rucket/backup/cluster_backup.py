@@ -48,10 +48,10 @@ from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_
 from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verification import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
-from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.checkpoints.metadata_space import MetadataSpace
-from rucket.store.space_budget import Purpose, SpaceBudget
+from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.rebuilding import put_rows
+from rucket.store.space_budget import Purpose, SpaceBudget
 from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.s3_client.backup_bucket import S3Location
 from rucket.wire.s3_client.backup_target import S3BackupTarget

@@ -204,7 +204,12 @@ def _cluster_jobs(
     local, rate = ports.devices.blobs, cluster.repair_max_bytes_per_s
     layout_check = StripeLayoutCheck(local, members)
     widening = WideningPolicy(
-        members, cluster.redundancy, context.clock, cluster.out_after_s, _local_usage(resources), partial(hold_checkpoint_space, settings, resources)
+        members,
+        cluster.redundancy,
+        context.clock,
+        cluster.out_after_s,
+        _local_usage(resources),
+        partial(hold_checkpoint_space, settings, resources),
     )
     return [
         *repair.jobs,

@@ -273,7 +273,9 @@ class ReplicaParts:
 
 def _repair_space_bytes(settings: Settings, resources: JobResources, local: NodeBlobs) -> float:
     """Without a usable device, there is no limit, so that the write reports the cause."""
-    budgets = [hold_checkpoint_space(settings, resources, each) for each in local.budgets().values()]
+    budgets = [
+        hold_checkpoint_space(settings, resources, each) for each in local.budgets().values()
+    ]
     return max((each.available_bytes(Purpose.REPAIR) for each in budgets), default=math.inf)
 
 

@@ -30,6 +30,7 @@ _ALLOWED = {
     "daemon/process_control.py",
     "datadir/declared_mounts.py",
     "disk/audit_file.py",
+    "disk/physical_disks.py",
     "runtime/cpu_demand.py",
 }
 

@@ -237,6 +237,9 @@ class StorageSettings(Section):
         warn_without_redundancy: report a problem for as long as a single server spreads objects
             over several devices, none of which may fail. ``rucket server`` turns this on if you
             pass several directories. Set it to false to acknowledge the problem.
+        assume_separate_disks: count every device as a separate disk, even if devices share a
+            physical disk. Use this only for tests, because one disk failure can then destroy data
+            that Rucket reports as protected.
     """
 
     data_dir: Annotated[Path, AfterValidator(_absolute)] = Field(
@@ -246,6 +249,7 @@ class StorageSettings(Section):
     finish_upgrades: Literal["auto", "manual"] = "auto"
     inline_size_bytes_max: int | None = Field(default=None, ge=0, le=8 * 1024)
     warn_without_redundancy: bool = False
+    assume_separate_disks: bool = False
     sync: SyncSettings = Field(default_factory=SyncSettings)
     wal: WalSettings = Field(default_factory=WalSettings)
     packed: PackedSettings = Field(default_factory=PackedSettings)

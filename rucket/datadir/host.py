@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
+from rucket.disk.physical_disks import disk_keys, separate_disk_keys
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
     from contextlib import AbstractContextManager
     from pathlib import Path
 
@@ -32,6 +33,7 @@ class Host:
         open_disk: creates a `Disk` with its own I/O buffers, so that devices do not share them.
         read_index: opens a connection to the existing index at a path.
         create_index: creates an empty index at a path.
+        disk_keys: returns a key for each path, which is equal for paths that share a disk.
     """
 
     open_disk: Callable[[], Disk]
@@ -40,6 +42,7 @@ class Host:
     threads: Threads
     read_index: Callable[[str], AbstractContextManager[IndexReader]]
     create_index: Callable[[str], Index]
+    disk_keys: Callable[[Iterable[str]], dict[str, str]] = separate_disk_keys
 
     def directory(self, data_dir: Path) -> DataDirectory:
         """Returns the data directory at a path on this host's disk."""
@@ -53,4 +56,5 @@ SYSTEM_HOST: Final = Host(
     SystemThreads(),
     lambda path: closing(SqliteIndexReader(path)),
     lambda path: SqliteIndex(path, OsDisk()),
+    disk_keys,
 )

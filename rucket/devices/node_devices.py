@@ -18,6 +18,7 @@ from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.devices.file_caches import open_segments_max
 from rucket.disk.os_disk import OsDisk
+from rucket.disk.physical_disks import separate_disk_keys
 from rucket.jobs.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionError
 from rucket.model.holds import Hold, HoldReason
@@ -70,6 +71,18 @@ _STATES: Final = {
 }
 
 _logger = logging.getLogger(__name__)
+
+
+def device_disks(
+    paths: Iterable[str], storage: StorageSettings | None, host: Host = SYSTEM_HOST
+) -> dict[str, str]:
+    """Returns a key for each path, which is equal for paths that share a physical disk.
+
+    This is the only rule that decides whether devices fail independently. This call blocks.
+    """
+    if storage is not None and storage.assume_separate_disks:
+        return separate_disk_keys(paths)
+    return host.disk_keys(paths)
 
 
 def check_node_devices(storage: StorageSettings) -> None:
@@ -390,6 +403,13 @@ def open_node_devices(
     registry = read_registry(disk, directory.devices)
     uses_summaries = storage is not None and not reads_all_headers
     device_count = sum(known.use is not DeviceUse.REMOVED for known in registry)
+    # The path of a lost device may lead to the disk below its mount point.
+    present = [
+        known.path
+        for known in registry
+        if known.use is not DeviceUse.REMOVED and not flags.has(known.number, DeviceFlag.LOST)
+    ]
+    disks = device_disks(present, storage, host)
     for known in registry:
         if known.use is DeviceUse.REMOVED:
             continue
@@ -426,6 +446,7 @@ def open_node_devices(
                 has_identity=bool(known.device_id),
                 is_draining=not known.accepts_blobs,
                 capacity_bytes=_capacity_bytes(disk, known.path) if has_peers else 1,
+                disk=disks.get(known.path, ""),
             )
         )
     had_replicas = not has_peers and has_spread_replicas(by_number.values())

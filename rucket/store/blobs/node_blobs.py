@@ -159,6 +159,8 @@ class BlobDevice:
         is_draining: Whether the blobs are being moved off the device. A draining device accepts no
             new blobs and serves no storage class.
         capacity_bytes: The size of the device, which scales its share of the replicas.
+        disk: A key that is equal for devices that share a physical disk. By default, the device is
+            a separate disk.
     """
 
     number: int
@@ -169,6 +171,11 @@ class BlobDevice:
     has_identity: bool = True
     is_draining: bool = False
     capacity_bytes: int = 1
+    disk: str = ""
+
+    def __post_init__(self) -> None:
+        if not self.disk:
+            object.__setattr__(self, "disk", f"device {self.number}")
 
 
 class NodeBlobs(Blobs):

@@ -1,13 +1,28 @@
 """An account whose user works in two in-memory regions."""
 
+import json
+
+from rucket.model.configurations import POLICY
+from rucket.service.identity.service_keys import (
+    KeyProperties,
+    create_service_key,
+    update_service_key,
+)
+from rucket.service.identity.user_administration import NewAccessKey
+from rucket.service.identity.users import find_credentials
+from rucket.service.minio.users import put_access_key
+from rucket.state import commands
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.rows import find_access_key, find_user
+from rucket.state.service_keys import find_service_key
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all
 from tests.unit.wire.iam_client import Iam, document
 
 ADA = {"UserName": "ada"}
 TEAM = {"GroupName": "team"}
+USUAL = {"Users", "Groups"}
+OLD, NEW = NewAccessKey("OLDKEY", "the-old-secret"), NewAccessKey("NEWKEY", "the-new-secret")
 
 
 def listing(*kinds, effect="Allow"):
@@ -58,3 +73,54 @@ class Account:
         assert await self.remote.may_list() == late
         assert not pending_grants(self.us.site.index)
         assert self.us.site.problems() == []
+
+
+class Reader:
+    """ada may read the bucket ``own`` by her own policy."""
+
+    async def create(self, sites):
+        self.account = account = await Account().create(sites)
+        owner_id = account.user(account.eu).iam.root_id
+        await account.eu.site.commit(commands.CreateBucket, "own", owner_id, "", "eu")
+        text = document("Allow", "s3:GetObject", "arn:aws:s3:::own/*")
+        await account.admin.PutUserPolicy(**ADA, PolicyName="read", PolicyDocument=text)
+        await deliver_all(account.eu, account.us)
+        await account.eu.put("backlog", "own")
+        return self
+
+    async def add_bucket_policy(self):
+        await self.put_bucket_policy()
+        await self.account.link.run_lane()
+
+    async def put_bucket_policy(self):
+        principal = {"AWS": self._requester().arn}
+        allow = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::own/*"}
+        text = json.dumps({"Statement": [{**allow, "Principal": principal}]})
+        await self.account.eu.configure(POLICY, text.encode(), "own")
+
+    async def delete_user_policy(self):
+        await self.account.admin.DeleteUserPolicy(**ADA, PolicyName="read")
+        await self.account.link.run_lane()
+
+    def may_read(self):
+        return self.account.us.allows("key", self._requester(), "own")
+
+    def _requester(self):
+        return find_credentials(self.account.us.site.gateway, self.account.ada.key_id).requester
+
+
+def client(region, key):
+    return Iam(region.site.gateway, key.access_key_id, key.secret_access_key)
+
+
+async def add_key(account, key, *, is_service_key=False, **properties):
+    gateway, user = account.eu.site.gateway, account.user(account.eu)
+    if is_service_key:
+        await create_service_key(gateway, user.canonical_id, key, KeyProperties(**properties))
+    else:
+        await put_access_key(gateway, user, key)
+
+
+async def change_service_key(account, key, secret=None, **properties):
+    stored = find_service_key(account.eu.site.index, key.access_key_id)
+    await update_service_key(account.eu.site.gateway, stored, KeyProperties(**properties), secret)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from rucket.jobs.regions.ports import StreamPorts
 from rucket.jobs.regions.restrictions.lane import RestrictionLane
+from rucket.model.configurations import encode_configuration
 from rucket.model.errors import AccessDenied, LogPositionLostError, RegionUnreachableError
 from rucket.model.records import Content, StreamPosition
 from rucket.model.region_messages import (
@@ -15,6 +16,7 @@ from rucket.model.region_messages import (
     decode_message,
     encode_message,
 )
+from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, authorize
 from rucket.service.commits import committed
@@ -35,6 +37,10 @@ def public(*prefixes, bucket="bucket"):
     resources = [f"arn:aws:s3:::{bucket}/{prefix}*" for prefix in prefixes]
     allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": resources}
     return json.dumps({"Version": "2012-10-17", "Statement": [allow]}).encode()
+
+
+def acl(name):
+    return encode_configuration(canned_acl(name, OWNER, OWNER))
 
 
 class Region:

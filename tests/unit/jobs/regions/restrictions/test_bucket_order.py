@@ -11,7 +11,6 @@ from rucket.model.configurations import BucketPlacement, PublicAccessBlock, enco
 from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress
 from rucket.model.imported_ids import IMPORTED
 from rucket.model.records import Content, Retention
-from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import Requester
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.global_writes import GlobalWrites
@@ -28,7 +27,7 @@ from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.object_versions import name_of
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state
-from tests.unit.jobs.regions.restrictions.lanes import OWNER, connected, deliver_all, public
+from tests.unit.jobs.regions.restrictions.lanes import OWNER, acl, connected, deliver_all, public
 from tests.unit.service.site_buckets import METADATA
 
 POLICY = documents.POLICY
@@ -36,10 +35,6 @@ BLOCK = encode_configuration(PublicAccessBlock(*[True] * 4))
 STRANGER = Requester("stranger", "stranger", "", account_id="1" * 12)
 YEAR_2100_MS = 4_102_444_800_000
 each_release = pytest.mark.parametrize("version", [6, 7])
-
-
-def acl(name):
-    return encode_configuration(canned_acl(name, OWNER, OWNER))
 
 
 def attributes(region):

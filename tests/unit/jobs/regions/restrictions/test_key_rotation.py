@@ -5,45 +5,31 @@ import pytest
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide_action
 from rucket.service.identity import user_administration as administration
 from rucket.service.identity.service_keys import (
-    KeyProperties,
-    create_service_key,
     delete_service_key,
-    update_service_key,
 )
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest
 from rucket.service.identity.users import find_credentials
-from rucket.service.minio.users import put_access_key, set_user_disabled
+from rucket.service.minio.users import set_user_disabled
 from rucket.service.sessions.assume_role import Caller, get_session_token
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.service.sessions.session_requests import SessionRequest
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.service_keys import find_service_key
-from tests.unit.jobs.regions.restrictions.accounts import ADA, Account, listing
+from tests.unit.jobs.regions.restrictions.accounts import (
+    ADA,
+    NEW,
+    OLD,
+    USUAL,
+    Account,
+    add_key,
+    change_service_key,
+    client,
+    listing,
+)
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, remove
-from tests.unit.wire.iam_client import Iam
-
-USUAL = {"Users", "Groups"}
-OLD, NEW = NewAccessKey("OLDKEY", "the-old-secret"), NewAccessKey("NEWKEY", "the-new-secret")
 
 each_kind_of_key = pytest.mark.parametrize("is_service_key", [False, True])
 each_version = pytest.mark.parametrize("version", [7, 8])
-
-
-def client(region, key):
-    return Iam(region.site.gateway, key.access_key_id, key.secret_access_key)
-
-
-async def add_key(account, key, *, is_service_key=False, **properties):
-    gateway, user = account.eu.site.gateway, account.user(account.eu)
-    if is_service_key:
-        await create_service_key(gateway, user.canonical_id, key, KeyProperties(**properties))
-    else:
-        await put_access_key(gateway, user, key)
-
-
-async def change_service_key(account, key, secret=None, **properties):
-    stored = find_service_key(account.eu.site.index, key.access_key_id)
-    await update_service_key(account.eu.site.gateway, stored, KeyProperties(**properties), secret)
 
 
 async def set_disabled(account, region, is_disabled):

@@ -5,16 +5,19 @@ import pytest
 from rucket.model.configurations import ACL, POLICY
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.state.iam.kinds import GROUP_DISABLED
-from tests.unit.jobs.regions.restrictions.accounts import ADA, TEAM, Account, listing
-from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public
-from tests.unit.jobs.regions.restrictions.test_bucket_order import acl
-from tests.unit.jobs.regions.restrictions.test_key_rotation import (
+from tests.unit.jobs.regions.restrictions.accounts import (
+    ADA,
     NEW,
+    TEAM,
+    USUAL,
+    Account,
+    Reader,
     add_key,
     change_service_key,
     client,
+    listing,
 )
-from tests.unit.jobs.regions.restrictions.test_paired_changes import USUAL, Reader
+from tests.unit.jobs.regions.restrictions.lanes import acl, connected, deliver_all, public
 
 each_path = pytest.mark.parametrize("path", ["lane", "rescan", "full sync"])
 

@@ -1,20 +1,15 @@
 """A change that pairs a grant with a revocation keeps what was allowed before and after it."""
 
-import json
-
 import pytest
 
 from rucket.model.configurations import POLICY
-from rucket.service.identity.users import find_credentials
-from rucket.state import commands
 from rucket.state.grants.pending_grants import pending_grants
-from tests.unit.jobs.regions.restrictions.accounts import ADA, TEAM, Account, listing
+from tests.unit.jobs.regions.restrictions.accounts import ADA, TEAM, USUAL, Account, Reader, listing
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public, remove
-from tests.unit.wire.iam_client import Iam, document
+from tests.unit.wire.iam_client import Iam
 
 NEXT = {"GroupName": "next"}
 WIDER = listing("Groups", "Roles")
-USUAL = {"Users", "Groups"}
 
 
 async def move_to_another_group(account):
@@ -142,40 +137,6 @@ async def test_a_bucket_policy_may_be_deleted_first_unless_an_object_changes_mea
     await eu.configure(POLICY, public("a", "b"))
     await eu.links["us"].run_lane()
     assert (us.allows("a"), us.allows("b")) == (not has_object_change, False)
-
-
-class Reader:
-    """ada may read the bucket ``own`` by her own policy."""
-
-    async def create(self, sites):
-        self.account = account = await Account().create(sites)
-        owner_id = account.user(account.eu).iam.root_id
-        await account.eu.site.commit(commands.CreateBucket, "own", owner_id, "", "eu")
-        text = document("Allow", "s3:GetObject", "arn:aws:s3:::own/*")
-        await account.admin.PutUserPolicy(**ADA, PolicyName="read", PolicyDocument=text)
-        await deliver_all(account.eu, account.us)
-        await account.eu.put("backlog", "own")
-        return self
-
-    async def add_bucket_policy(self):
-        await self.put_bucket_policy()
-        await self.account.link.run_lane()
-
-    async def put_bucket_policy(self):
-        principal = {"AWS": self._requester().arn}
-        allow = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::own/*"}
-        text = json.dumps({"Statement": [{**allow, "Principal": principal}]})
-        await self.account.eu.configure(POLICY, text.encode(), "own")
-
-    async def delete_user_policy(self):
-        await self.account.admin.DeleteUserPolicy(**ADA, PolicyName="read")
-        await self.account.link.run_lane()
-
-    def may_read(self):
-        return self.account.us.allows("key", self._requester(), "own")
-
-    def _requester(self):
-        return find_credentials(self.account.us.site.gateway, self.account.ada.key_id).requester
 
 
 async def test_a_permission_survives_its_move_to_a_bucket_policy(sites):

@@ -130,4 +130,4 @@ def test_an_unusable_directory_is_not_blamed_on_a_running_server(command_line, d
 
     assert ran.exit_code == 2
     assert "can't be used" in ran.errors
-    assert "server" not in ran.errors.replace(str(data_dir), "")
+    assert "running" not in ran.errors.replace(str(data_dir), "")

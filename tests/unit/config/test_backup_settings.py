@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import fcntl
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
@@ -11,9 +11,7 @@ from rucket.backup.cluster_backup import clear_scratch, open_target
 from rucket.config.settings import Settings
 from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from rucket.store.checkpoints.files import checkpoint_path
 
 
 @pytest.mark.parametrize(
@@ -52,7 +50,7 @@ def test_what_a_killed_backup_has_left_goes_with_the_next_start(tmp_path: Path) 
     assert list(tmp_path.iterdir()) == []
     scratch = tmp_path / "run" / "backup"
     scratch.mkdir(parents=True)
-    rows = scratch / "1.ckpt"
+    rows = Path(checkpoint_path(str(scratch), 1))
     rows.touch()
     with (scratch / "LOCK").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

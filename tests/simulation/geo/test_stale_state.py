@@ -9,6 +9,7 @@ from rucket.service.geo.old_state import IncompleteStateError
 from rucket.service.s3.buckets import put_configuration
 from rucket.state.rows import find_bucket
 from tests.simulation.geo import scenario
+from tests.simulation.geo.coordinated import run_coordinated
 from tests.simulation.geo.region_world import TasksWithWays
 from tests.simulation.geo.ways import Way
 from tests.simulator.process import Process
@@ -48,29 +49,36 @@ def test_after_a_partition_only_the_remaining_rules_are_applied():
     document = c.encode_configuration(c.LifecycleConfiguration(rule=(rule,)))
 
     async def story(regions):
+        async def statuses_of(path):
+            return {(await regions.send(name, f"GET {path}")).status for name in NAMES}
+
         home = regions.regions["eu"]
         context = home.gateway_of_clients()
         for name in ("kept", "swept"):
-            await regions.do("eu", f"PUT /{name}", f"PUT /{name}/key")
+            await regions.do("eu", f"PUT /{name}")
+            await regions.do("eu", f"PUT /{name}/key", "data")
             with context.index.snapshot() as snapshot:
                 bucket = find_bucket(snapshot, name)
             await put_configuration(context, bucket, c.LIFECYCLE, document)
-        await regions.agree()
-        peers = [Way(regions._ways, "eu", name) for name in home.others]
+        await regions.converge()
+        peers = [Way(regions.links, "eu", name) for name in home.others]
         tasks = TasksWithWays(Process(home.scheduler, "lifecycle"))
         lifecycle = LifecyclePass(context, LifecycleMetrics(), 1, regions=peers, region_tasks=tasks)
 
-        regions.part()
+        regions.isolate("us")
         await regions.do("us", "DELETE /kept?lifecycle=")
+        await regions.tasks.sleep(2)  # The rule is due after 1,000 days of one millisecond.
         with pytest.raises(IncompleteStateError, match="is unavailable"):
             await lifecycle.run()
-        regions._ways.cut.clear()
+        regions.streams.cut.clear()
+        regions.links.cut.clear()
         job = lifecycle.job(3600)
-        for _ in range(3):
-            await job.step()
-        await regions.agree()
+        while (pause_s := (await job.step()).pause_s) < 3600:
+            assert home.scheduler.now_s < 120, lifecycle.holds()
+            await regions.tasks.sleep(pause_s)
+        await regions.converge()
 
-        assert await statuses(regions, "GET /kept/key") == {200}
-        assert await statuses(regions, "GET /swept/key") == {404}
+        assert await statuses_of("/kept/key") == {200}
+        assert await statuses_of("/swept/key") == {404}
 
-    scenario.run_scenario(story)
+    run_coordinated(story)  # Only these regions respond to requests for the state of a key.

@@ -256,6 +256,7 @@ class EventMetrics:
             "Unix time at which the event stream last lost events, or 0 if this node knows of no "
             "loss.",
         )
+        self._last_loss.set(0)  # A gauge is not exported until it has been set.
         self._backlog = gauge(
             "rucket_events_backlog_records",
             "Log records that have not yet been processed for event delivery.",

@@ -10,7 +10,6 @@ import asyncio
 import random
 import time
 from collections import Counter
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -20,33 +19,13 @@ BACK_OFF_S = (0.05, 0.25)
 ANSWER_TIMEOUT_S = 30.0
 
 
-@dataclass(slots=True)
-class Seen:
-    """What a crowd was answered: how often which status and code, and how long the answers took."""
-
-    counts: Counter[str] = field(default_factory=Counter)
-    served_s: list[float] = field(default_factory=list)
-    shed_s: list[float] = field(default_factory=list)
-    elapsed_s: float = 0.0
-
-    @property
-    def served_per_s(self) -> float:
-        """How many requests a second were carried out."""
-        return len(self.served_s) / self.elapsed_s
-
-    def slowest_of(self, share: float) -> float:
-        """The time within which this share of all answers came."""
-        times = sorted(self.served_s + self.shed_s)
-        return times[min(len(times) - 1, int(len(times) * share))]
-
-
 def send_crowd(
     address: tuple[str, int],
     requests: Sequence[tuple[bytes, bytes]],
     client_count: int,
     seconds: float,
-) -> Seen:
-    """Let clients send these requests over and over.
+) -> Counter[str]:
+    """Send these requests repeatedly, and count the responses by status and error code.
 
     Args:
         address: of the server.
@@ -54,7 +33,7 @@ def send_crowd(
         client_count: how many clients there are.
         seconds: how long they begin new requests.
     """
-    seen = Seen()
+    seen: Counter[str] = Counter()
 
     async def crowd() -> None:
         until = time.perf_counter() + seconds
@@ -65,9 +44,7 @@ def send_crowd(
             )
         )
 
-    started = time.perf_counter()
     asyncio.run(crowd())
-    seen.elapsed_s = time.perf_counter() - started
     return seen
 
 
@@ -75,20 +52,17 @@ async def _client(
     address: tuple[str, int],
     request: tuple[bytes, bytes],
     until: float,
-    seen: Seen,
+    seen: Counter[str],
     choose: random.Random,
 ) -> None:
     connection: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
     while time.perf_counter() < until:
         if connection is None:
             connection = await asyncio.open_connection(*address)
-        started = time.perf_counter()
         status, closes = await asyncio.wait_for(
             _send_request(*connection, *request), ANSWER_TIMEOUT_S
         )
-        took_s = time.perf_counter() - started
-        seen.counts[status] += 1
-        (seen.served_s if status == "200" else seen.shed_s).append(took_s)
+        seen[status] += 1
         if closes:
             connection[1].close()
             connection = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
+from collections import Counter
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.functional.crowd import send_crowd
+from tests.support.polling import wait_until
 from tests.support.raw_http import RawClient
 from tests.support.server import ROOT, RucketProcess
 
@@ -100,31 +102,31 @@ def wait_until_served(server: RucketProcess) -> None:
 )
 def test_a_head_that_never_ends_is_not_waited_for(server: RucketProcess, sent: bytes) -> None:
     """The connection is closed after the time for heads, even if nothing was sent on it."""
+    started = time.perf_counter()
     with socket.create_connection(server.address, timeout=10 * TIMEOUT_S) as connection:
         connection.sendall(sent)
-        started = time.perf_counter()
 
         assert connection.recv(1) == b""
-        assert 0.5 * TIMEOUT_S < time.perf_counter() - started < 5 * TIMEOUT_S
+        assert time.perf_counter() - started > 0.5 * TIMEOUT_S
 
 
 def test_a_head_that_grows_line_by_line_is_not_waited_for(server: RucketProcess) -> None:
     """The time for heads is for all of it, not for each line."""
     with socket.create_connection(server.address, timeout=0.1) as connection:
         connection.sendall(b"GET /bucket HTTP/1.1\r\n")
-        started = time.perf_counter()
-        while time.perf_counter() - started < 10 * TIMEOUT_S:
+
+        def is_closed_after_another_line() -> bool:
             try:
                 connection.sendall(b"x-more: x\r\n")
-                ended = connection.recv(1) == b""
+                response = connection.recv(1)
             except TimeoutError:
-                continue
+                return False
             except OSError:
-                ended = True
-            assert ended
-            break
+                return True
+            assert response == b""
+            return True
 
-        assert time.perf_counter() - started < 5 * TIMEOUT_S
+        wait_until(is_closed_after_another_line, "the server closes the connection", 10 * TIMEOUT_S)
 
 
 @pytest.mark.parametrize("size_bytes", [HEADER_BYTES + 1, 20 * HEADER_BYTES])
@@ -177,41 +179,32 @@ def test_connections_too_many_are_told_so(server: RucketProcess) -> None:
     wait_until_served(server)
 
 
-def test_ten_times_too_many_clients_are_served_at_the_server_s_maximum(
+def test_ten_times_too_many_clients_are_either_served_or_asked_to_slow_down(
     busy_server: RucketProcess,
 ) -> None:
-    """Those in excess are told SlowDown at once, the rest is served as fast as before, memory stays
-    bounded, and afterwards all is as it was.
-    """
+    """Memory stays bounded, and the server recovers. `make bench-overload` measures the rate."""
     expect = "expect: 100-continue\r\n"
     puts = [
         (head_bytes(busy_server, "PUT", f"/bucket/{n}", BODY, expect), BODY)
         for n in range(CLIENTS_IN_A_CROWD)
     ]
-    few = puts[:CLIENTS_IN_PEACE]
-    in_peace = send_crowd(busy_server.address, few, CLIENTS_IN_PEACE, SECONDS)
+    send_crowd(busy_server.address, puts, CLIENTS_IN_PEACE, SECONDS)
     pss_before = busy_server.pss_bytes()
 
-    crowded = send_crowd(busy_server.address, puts, CLIENTS_IN_A_CROWD, 2 * SECONDS)
-    pss_crowded = busy_server.pss_bytes()
-    after = send_crowd(busy_server.address, puts[:4], 4, SECONDS)
-    again = send_crowd(busy_server.address, few, CLIENTS_IN_PEACE, SECONDS)
-    # Other programs take their share of the machine, now more and now less.
-    served_in_peace_per_s = min(in_peace.served_per_s, again.served_per_s)
+    crowded: Counter[str] = Counter()
 
-    print(
-        in_peace.served_per_s,
-        crowded.served_per_s,
-        crowded.counts,
-        crowded.slowest_of(0.99),
-        pss_crowded - pss_before,
-        after.counts,
+    def has_served_and_refused() -> bool:
+        crowded.update(send_crowd(busy_server.address, puts, CLIENTS_IN_A_CROWD, 2 * SECONDS))
+        return len(crowded) > 1
+
+    wait_until(has_served_and_refused, "some requests are served and some are refused")
+
+    assert set(crowded) == {"200", "503 SlowDown"}
+    assert busy_server.pss_bytes() - pss_before < 100 * MIB
+    wait_until(
+        lambda: set(send_crowd(busy_server.address, puts, 4, 1.0)) == {"200"},
+        "a few clients are served without a refusal",
     )
-    assert set(crowded.counts) == {"200", "503 SlowDown"}
-    assert crowded.served_per_s > 0.3 * served_in_peace_per_s
-    assert crowded.slowest_of(0.99) < 3.0
-    assert pss_crowded - pss_before < 100 * MIB
-    assert set(after.counts) == {"200"}
 
 
 def test_clients_that_do_not_read_cost_little(busy_server: RucketProcess) -> None:

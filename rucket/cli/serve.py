@@ -85,8 +85,8 @@ def serve(
         typer.Option(
             "--discover",
             metavar="WHERE",
-            help="Discovery source to use instead of --peers: dns:NAME, dns:NAME:PORT or "
-            "ec2:TAG=VALUE (cluster.discover).",
+            help="Discovery source to use instead of --peers: dns:NAME, dns:NAME:PORT, "
+            "hosts:NAME=HOST:PORT,... or ec2:TAG=VALUE (cluster.discover).",
         ),
     ] = None,
     expect_nodes: Annotated[

@@ -21,11 +21,13 @@ _ENDPOINT_FILE: Final = "RUCKET_ENDPOINT_FILE"
 The container image's health check reads that file.
 """
 
-_HELP: Final = """Start a single server with the arguments and variables of `minio server`.
+_HELP: Final = """Start a server with the arguments and variables of `minio server`.
 
 Set the root user's credentials in MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Like MinIO, the server
 listens on all addresses, allows CORS requests from all origins, and accepts signatures for any
 region. The log lists the MINIO_ variables that are ignored.
+
+URLs in place of directories start a cluster. Give all nodes the same URLs and root credentials.
 
 The settings file and the RUCKET__ variables of `rucket serve` also apply.
 """
@@ -35,6 +37,7 @@ _EPILOG: Final = """Examples:
 \b
   rucket server /data
   rucket server /data --address :9000 --console-address :9001
+  rucket server http://minio{1...4}/data{1...2}
 """
 
 _log = get_logger(__name__)
@@ -44,7 +47,11 @@ _log = get_logger(__name__)
 def server(
     directories: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[DIR]...", help="Data directories, such as /data or /data{1...4}."),
+        typer.Argument(
+            metavar="[DIR]...",
+            help="Data directories, such as /data or /data{1...4}, or the URLs of all drives of a "
+            "cluster.",
+        ),
     ] = None,
     address: Annotated[
         str | None,
@@ -91,7 +98,7 @@ def server(
         ),
     ] = False,
 ) -> None:
-    """Start a single server with MinIO's arguments and environment variables."""
+    """Start a server with MinIO's arguments and environment variables."""
     certs_dir = certs_dir or (None if config_dir is None else config_dir / "certs")
     command = MinioCommand(directories or (), address, console_address, certs_dir, is_json)
     translation = translate(command, os.environ)

@@ -17,7 +17,7 @@ from rucket.cluster.placement import (
     Rule,
     parse_location,
 )
-from rucket.config.discovery import Ec2Source, parse_source
+from rucket.config.discovery import Ec2Source, HostsSource, parse_source
 from rucket.config.ec2 import Ec2Settings
 from rucket.config.rates import RateOrAutomatic
 from rucket.config.section import (
@@ -87,8 +87,9 @@ class ClusterSettings(Section):
             entry ``none`` stands for no key.
         discover: discovery source that replaces `peers`: ``dns:_rucket._tcp.store.example.com``
             (SRV records), ``dns:rucket.default.svc.cluster.local:9002`` (a Kubernetes headless
-            service) or ``ec2:TAG=VALUE`` (tagged instances, see ``cluster.ec2``). With discovery,
-            `node_id` defaults to the host name.
+            service), ``hosts:NAME=HOST:PORT,...`` (a list with host names) or ``ec2:TAG=VALUE``
+            (tagged instances, see ``cluster.ec2``). With discovery, `node_id` defaults to the host
+            name.
         expect_nodes: number of nodes that `discover` must find before the cluster bootstraps.
         discover_timeout_s: time allowed for discovery on the first start.
         dns_server: address and port of the DNS server for discovery. Default: the system resolver.
@@ -157,8 +158,9 @@ class ClusterSettings(Section):
     @field_validator("discover")
     @classmethod
     def _check_discover(cls, text: str) -> str:
-        if text:
-            parse_source(text)
+        if text and isinstance(source := parse_source(text), HostsSource):
+            for name in source.hosts:
+                _name(name)
         return text
 
     @field_validator("dns_server")

@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
+from rucket.model.bind_address import parse_peer_address
+
 MEMBER_PORT: Final = 9002
 """The default port for traffic between nodes."""
 
@@ -32,7 +34,14 @@ class Ec2Source:
     value: str
 
 
-def parse_source(text: str) -> DnsSource | Ec2Source:
+@dataclass(frozen=True, slots=True)
+class HostsSource:
+    """``hosts:NAME=HOST:PORT,...``, which lists the nodes and resolves their host names."""
+
+    hosts: dict[str, tuple[str, int]]
+
+
+def parse_source(text: str) -> DnsSource | Ec2Source | HostsSource:
     """Parses a ``cluster.discover`` value.
 
     Raises:
@@ -40,11 +49,13 @@ def parse_source(text: str) -> DnsSource | Ec2Source:
     """
     if match := _EC2.fullmatch(text):
         return Ec2Source(match["tag"], match["value"])
+    if text.startswith("hosts:"):
+        return _parse_hosts(text.removeprefix("hosts:"))
     match = _DNS.fullmatch(text)
     if match is None:
         raise ValueError(
             f"{text!r} is not a discovery source. Use dns:_rucket._tcp.store.example.com, "
-            "dns:rucket.default.svc.cluster.local:9002 or ec2:TAG=VALUE"
+            "dns:rucket.default.svc.cluster.local:9002, hosts:NAME=HOST:PORT,... or ec2:TAG=VALUE"
         )
     name = match["name"].removesuffix(".")
     if len(name) > _NAME_LENGTH_MAX or not all(map(_LABEL.fullmatch, name.split("."))):
@@ -62,3 +73,19 @@ def parse_source(text: str) -> DnsSource | Ec2Source:
             "consecutive ports"
         )
     return DnsSource(name, port)
+
+
+def _parse_hosts(text: str) -> HostsSource:
+    hosts: dict[str, tuple[str, int]] = {}
+    for entry in text.split(","):
+        name, equals, address = entry.strip().partition("=")
+        if not equals or not name:
+            raise ValueError(
+                f"the entry {entry!r} must have the form NAME=HOST:PORT. Use a value such as "
+                "node-1=node-1.example.com:9002"
+            )
+        if name in hosts:
+            raise ValueError(f"two entries have the name {name}. Give each node its own name")
+        host, port, _ = parse_peer_address(address)
+        hosts[name] = host, port
+    return HostsSource(hosts)

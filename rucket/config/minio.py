@@ -11,12 +11,15 @@ from __future__ import annotations
 
 import os
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from pydantic import SecretStr, ValidationError
 
+from rucket.config import minio_cluster
+from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.declare import BucketDeclaration
 from rucket.config.settings import (
     DEFAULT_SECRET_ACCESS_KEY,
@@ -28,6 +31,7 @@ from rucket.datadir.access import refuse_minio_data
 from rucket.model import layout
 from rucket.model.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError
+from rucket.net.cluster.member_identity import derive_key, derive_secret
 from rucket.validation.units import parse_quantity
 
 if TYPE_CHECKING:
@@ -62,6 +66,7 @@ _IMAGE_DEFAULTS: Final = {
 }
 """The variables that MinIO's image sets. They have no effect unless their files exist."""
 
+_PUBLIC_PASSWORDS: Final = ("minioadmin", DEFAULT_SECRET_ACCESS_KEY)
 _CLEANUP_INTERVAL_S_MAX: Final = 3600
 _PLACEHOLDER_CREDENTIALS: Final = {
     "access_key": "minio-root",
@@ -78,6 +83,12 @@ _WITHOUT_LISTENERS: Final = {
     "console": {"enabled": False},
 }
 """Overrides that allow the settings to load even if credentials are missing or ports conflict."""
+
+_PLACEHOLDER_SECRET: Final = "replaced once the root credentials are known"  # noqa: S105
+_PLACEHOLDER_CLUSTER: Final[Sequence[tuple[str, Values]]] = (
+    ("MinIO's defaults", {"cluster": {"discover": "dns:invalid", "secret": _PLACEHOLDER_SECRET}}),
+)
+"""Defaults that allow `[cluster]` settings to load before the URLs have been translated."""
 
 _WEBHOOK_SETTINGS: Final = {
     "url": "ENDPOINT",
@@ -142,6 +153,21 @@ class _Variables:
         return self.first(name)[1]
 
 
+@dataclass(frozen=True, slots=True)
+class _Drives:
+    """What the directories or URLs of the command mean for this server.
+
+    Attributes:
+        directories: this server's directories.
+        defaults: the settings of a cluster node. Empty for a single server.
+        metrics_port: a port for the metrics, if the usual port may belong to another node.
+    """
+
+    directories: Sequence[Path]
+    defaults: Sequence[tuple[str, Values]] = ()
+    metrics_port: int | None = None
+
+
 def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translation:
     """Builds the settings from MinIO's command line and variables. Writes nothing.
 
@@ -152,11 +178,10 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     """
     variables, warnings = _read_variables(environment), list[str]()
     _refuse_unsupported(variables)
-    directories = _directories(command, variables)
+    words = _drive_arguments(command, variables)
     credentials = _credentials(variables)
     sources: list[tuple[str, Values]] = [
         ("MinIO's defaults", {"server": {"profile": "minio"}}),
-        ("the data directories", _storage(directories, warnings)),
         ("--json", {"logging": {"format": "json" if command.is_json else None}}),
         ("the certificates directory", _tls(command, variables)),
         *_addresses(command, variables, warnings),
@@ -166,9 +191,16 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     ]
     if credentials is not None:
         sources.append(("MINIO_ROOT_USER", {"auth": _PLACEHOLDER_CREDENTIALS}))
-    settings = _with_credentials(_load(sources), credentials, warnings)
+    if any("://" in word for word in words):
+        drives = _drives_of_urls(words, sources, credentials, variables)
+    else:
+        drives = _Drives(_directories(words))
+    directories = drives.directories
+    storage = _node_storage(directories) if drives.defaults else _storage(directories, warnings)
+    sources.append(("the data directories", storage))
+    settings = _with_credentials(_load(sources, drives), credentials, warnings)
     settings = _with_buckets(settings, variables, warnings)
-    if len(directories) > 1:
+    if len(directories) > 1 and not drives.defaults:
         settings = _with_redundancy_warning(settings)
     if ignored := sorted(
         name for name in {*variables.values, *environment} - variables.used if _is_minio(name)
@@ -202,10 +234,11 @@ def has_only_minio_credentials(environment: Mapping[str, str]) -> bool:
 
 
 def _lacks_root_key() -> bool:
-    try:
-        return load_settings(None, _WITHOUT_LISTENERS).auth.has_default_credentials
-    except (ConfigurationError, OSError):
-        return False
+    for defaults in ((), _PLACEHOLDER_CLUSTER):
+        with suppress(ConfigurationError, OSError):
+            settings = load_settings(None, _WITHOUT_LISTENERS, defaults=defaults)
+            return settings.auth.has_default_credentials
+    return False
 
 
 def _is_minio(name: str) -> bool:
@@ -270,41 +303,127 @@ def _refuse_unsupported(variables: _Variables) -> None:
             "the variable, and keep the root password secret"
         )
     if values.get("MINIO_DISTRIBUTED_MODE_ENABLED", "no").lower() not in _OFF:
-        raise _distributed_mode_error("MINIO_DISTRIBUTED_MODE_ENABLED")
+        raise ConfigurationError(
+            "MINIO_DISTRIBUTED_MODE_ENABLED selects the distributed mode of Bitnami's image, which "
+            "Rucket does not support. Remove the variable, and list the nodes in MINIO_VOLUMES, "
+            "as in http://minio{1...4}/data"
+        )
 
 
-def _distributed_mode_error(cause: str) -> ConfigurationError:
-    return ConfigurationError(
-        f"this command starts only a single server, but {cause} describes a distributed MinIO "
-        "deployment. To run a Rucket cluster, start each node with `rucket serve --peers`. See "
-        "docs/guides/cluster.md"
+# --- Clusters
+def _drives_of_urls(
+    words: Sequence[str],
+    sources: Sequence[tuple[str, Values]],
+    credentials: tuple[str, str] | None,
+    variables: _Variables,
+) -> _Drives:
+    """Finds this server among the URLs of a distributed deployment."""
+    limit = NODE_COUNT_MAX * _DIRECTORY_COUNT_MAX
+    urls = [url for word in words for url in _expand_ranges(word, limit)]
+    unchecked = {"metrics": {"enabled": False}, "console": {"enabled": False}}
+    _require_credentials(sources, _PLACEHOLDER_CLUSTER)
+    given = load_settings(None, unchecked, sources, _PLACEHOLDER_CLUSTER)
+    bind = given.server.bind_address
+    nodes = minio_cluster.parse_nodes(urls, bind.port)
+    if urls[0].lower().startswith("https:") and given.server.tls_cert is None:
+        raise ConfigurationError(
+            "the URLs use https, but the server has no certificate. Put public.crt and "
+            "private.key into the directory that --certs-dir names, or use http. Traffic between "
+            "nodes is encrypted in both cases"
+        )
+    node = minio_cluster.find_local_node(nodes, bind, given.cluster.node_id)
+    if len(node.drives) > _DIRECTORY_COUNT_MAX:
+        raise ConfigurationError(
+            f"the URLs name {len(node.drives)} drives on {node.address}, but the limit is "
+            f"{_DIRECTORY_COUNT_MAX}. Use fewer drives"
+        )
+    if len(nodes) == 1:
+        return _Drives(node.drives)
+    for path in node.drives:
+        refuse_minio_data(path)  # Report this first, because no other correction would help.
+    cluster: dict[str, object] = {
+        "discover": minio_cluster.discovery_source(nodes),
+        "expect_nodes": len(nodes),
+        "node_id": node.name,
+        "location": minio_cluster.location_of(node, nodes),
+    }
+    if given.cluster.secret == SecretStr(_PLACEHOLDER_SECRET):
+        root = credentials or (given.auth.access_key, given.auth.secret_key.get_secret_value())
+        storage = given.storage.model_copy(update={"data_dir": node.drives[0]})
+        cluster |= _derived_secrets(root, variables, given.model_copy(update={"storage": storage}))
+    # Nodes on different loopback addresses of one machine may all use the same ports.
+    metrics = {"bind": bind.host if bind.is_loopback else None}
+    has_one_port = len({each.address.port for each in nodes}) == 1
+    return _Drives(
+        node.drives,
+        [("the URLs of the drives", {"cluster": cluster, "metrics": metrics})],
+        None if has_one_port else node.spare_port,
     )
 
 
+def _derived_secrets(
+    root: tuple[str, str], variables: _Variables, settings: Settings
+) -> dict[str, object]:
+    """Returns the `[cluster]` settings with which the root credentials authenticate the nodes.
+
+    A cluster's secret never changes, so it comes from the first root credentials. Later
+    credentials become the peer key, so that the first credentials alone no longer admit a node.
+    """
+    if root[1] in _PUBLIC_PASSWORDS:
+        raise ConfigurationError(
+            "the root password is a publicly known default, so the nodes cannot use it to "
+            "authenticate each other. Choose another MINIO_ROOT_PASSWORD, or set "
+            "RUCKET__CLUSTER__SECRET to the same result of `openssl rand -hex 32` on all nodes"
+        )
+    first = (
+        _credential(variables, "MINIO_ROOT_USER_OLD") or root[0],
+        _credential(variables, "MINIO_ROOT_PASSWORD_OLD") or root[1],
+    )
+    secret = derive_secret(*first)
+    if settings.auth.sealing_key is None:
+        try:
+            settings.storage.directory.check_sealing_key(derive_key(secret, "sealing"))
+        except ConfigurationError:
+            raise ConfigurationError(
+                f"{settings.storage.data_dir} was not created by a cluster with these root "
+                "credentials. If you have changed them, set MINIO_ROOT_USER_OLD and "
+                "MINIO_ROOT_PASSWORD_OLD on all nodes to the credentials of the cluster's first "
+                "start. If the cluster had a cluster.secret, restore that setting. For the data "
+                "of a single server, see 'Converting a single server to a cluster' in "
+                "docs/guides/cluster.md"
+            ) from None
+    return {"secret": secret, "peer_keys": None if first == root else [derive_secret(*root)]}
+
+
+def _node_storage(directories: Sequence[Path]) -> Values:
+    first, *others = directories
+    devices = [{"path": path} for path in (first / "blobs", *others)]
+    return {"storage": {"data_dir": first, "devices": devices if others else None}}
+
+
 # --- Directories
-def _directories(command: MinioCommand, variables: _Variables) -> list[Path]:
-    words = list(command.directories)
-    if not words:
-        words = variables.first("MINIO_VOLUMES", "MINIO_DATA_DIR")[1].split()
-    if any("://" in word for word in words):
-        raise _distributed_mode_error("A URL in place of a directory")
+def _drive_arguments(command: MinioCommand, variables: _Variables) -> Sequence[str]:
+    return command.directories or variables.first("MINIO_VOLUMES", "MINIO_DATA_DIR")[1].split()
+
+
+def _directories(words: Sequence[str]) -> list[Path]:
     if not words and any(map(os.path.ismount, (_BITNAMI_DATA, *_BITNAMI_DATA.parents[:-1]))):
         words = [str(_BITNAMI_DATA)]
     names = [name for word in words for name in _expand_ranges(word)]
     return list(dict.fromkeys(Path(name).absolute() for name in names))
 
 
-def _expand_ranges(word: str) -> list[str]:
+def _expand_ranges(word: str, limit: int = _DIRECTORY_COUNT_MAX) -> list[str]:
     """Expands each range such as ``{1...4}``. A leading zero sets the width of the numbers."""
     found = _RANGE.search(word)
     if found is None and not re.search(r"\{.*\.\..*\}", word):
         return [word]
     numbers = range(int(found[1]), int(found[2]) + 1) if found else range(0)
-    tails = _expand_ranges(word[found.end() :]) if found else []
-    if found is None or not 0 < len(numbers) * len(tails) <= _DIRECTORY_COUNT_MAX:
+    tails = _expand_ranges(word[found.end() :], limit) if found else []
+    if found is None or not 0 < len(numbers) * len(tails) <= limit:
         raise ConfigurationError(
             f"{word} contains an invalid range. Use three dots, as in /data{{1...4}}. The limit "
-            f"is {_DIRECTORY_COUNT_MAX} directories"
+            f"is {limit} directories"
         )
     width = len(found[1]) if found[1].startswith("0") else 0
     return [f"{word[: found.start()]}{n:0{width}}{tail}" for n in numbers for tail in tails]
@@ -407,7 +526,7 @@ def _with_credentials(
         raise ConfigurationError(
             "a user in auth.users has the same access key as the root user. Choose another key"
         )
-    if password in ("minioadmin", DEFAULT_SECRET_ACCESS_KEY):
+    if password in _PUBLIC_PASSWORDS:
         warnings.append(
             "The root password is a publicly known default. Change it before other people can "
             "reach this server."
@@ -535,14 +654,20 @@ def _webhooks(variables: _Variables) -> Values:
     return {"notifications": {"webhook": targets}} if targets else {}
 
 
-def _load(sources: list[tuple[str, Values]]) -> Settings:
-    """Loads the settings and picks a metrics port that avoids the S3 and console ports."""
-    if load_settings(None, _WITHOUT_LISTENERS, sources).auth.has_default_credentials:
+def _require_credentials(
+    sources: Sequence[tuple[str, Values]], defaults: Sequence[tuple[str, Values]]
+) -> None:
+    if load_settings(None, _WITHOUT_LISTENERS, sources, defaults).auth.has_default_credentials:
         raise ConfigurationError(
             "the root user has no credentials. Set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Unlike "
             "MinIO, Rucket does not fall back to minioadmin"
         )
-    settings = load_settings(None, {"metrics": {"enabled": False}}, sources)
+
+
+def _load(sources: list[tuple[str, Values]], drives: _Drives) -> Settings:
+    """Loads the settings and picks a metrics port that avoids the S3 and console ports."""
+    _require_credentials(sources, drives.defaults)
+    settings = load_settings(None, {"metrics": {"enabled": False}}, sources, drives.defaults)
     api_port = settings.server.bind_address.port
     used_ports = {_CONSOLE_PORT, api_port}
     if settings.console.enabled:
@@ -550,8 +675,11 @@ def _load(sources: list[tuple[str, Values]]) -> Settings:
     if settings.metrics.port is None or settings.metrics.port in used_ports:
         candidates = (api_port + step for step in (2, 3, 4, -2, -3, -4))
         port = next(each for each in candidates if each not in used_ports and each <= PORT_MAX)
-        sources = [*sources, ("MinIO's defaults", {"metrics": {"port": port}})]
-    return load_settings(None, {}, sources)
+        sources = [
+            *sources,
+            ("MinIO's defaults", {"metrics": {"port": drives.metrics_port or port}}),
+        ]
+    return load_settings(None, {}, sources, drives.defaults)
 
 
 # --- Buckets

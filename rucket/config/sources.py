@@ -60,7 +60,10 @@ class _Source:
 
 
 def load_settings(
-    file: Path | None, flags: Values, translated: Sequence[tuple[str, Values]] = ()
+    file: Path | None,
+    flags: Values,
+    translated: Sequence[tuple[str, Values]] = (),
+    defaults: Sequence[tuple[str, Values]] = (),
 ) -> Settings:
     """Loads and validates the server's settings.
 
@@ -69,11 +72,13 @@ def load_settings(
         flags: command line settings by section. A value of None means that the flag is absent.
         translated: further sources, each with its name for error messages. They override the file,
             and Rucket's own environment variables override them.
+        defaults: like `translated`, but the file overrides them.
 
     Raises:
         ConfigurationError: a key is unknown or a value is invalid. The message names the key.
     """
     sources = (
+        *(_Source(name, values) for name, values in defaults),
         _read_file(file),
         *(_Source(name, values) for name, values in translated),
         *_read_environment(),

@@ -22,7 +22,7 @@ from pydantic import PrivateAttr, ValidationError
 from typing_extensions import override
 
 from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member
-from rucket.config.discovery import Ec2Source, parse_source
+from rucket.config.discovery import Ec2Source, HostsSource, parse_source
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.bind_address import BindAddress
@@ -34,6 +34,7 @@ from rucket.model.errors import (
 )
 from rucket.model.records import NodeState
 from rucket.net.cluster.ec2_members import Ec2MemberFinder
+from rucket.net.cluster.host_members import HostMemberFinder, is_local_address
 from rucket.observe.log import get_logger
 from rucket.state.rows import cluster_nodes
 
@@ -182,6 +183,8 @@ def build_finder(cluster: ClusterSettings) -> MemberFinder:
     source = parse_source(cluster.discover)
     if isinstance(source, Ec2Source):
         return Ec2MemberFinder(cluster.ec2.build_query(source.tag, source.value))
+    if isinstance(source, HostsSource):
+        return HostMemberFinder(source.hosts)
     # Import lazily, so that the DNS library does not take up memory in every process.
     from rucket.net.cluster.dns_members import DnsMemberFinder  # noqa: PLC0415
 
@@ -327,7 +330,7 @@ def _local_node_name(node_id: str, members: MemberAddresses) -> str:
     """
     host_name = socket.gethostname().partition(".")[0].lower()
     local_names = (
-        [] if node_id else [name for name, each in members.items() if _is_local_address(each.host)]
+        [] if node_id else [name for name, each in members.items() if is_local_address(each.host)]
     )
     for name in (
         node_id,
@@ -342,19 +345,8 @@ def _local_node_name(node_id: str, members: MemberAddresses) -> str:
     )
 
 
-def _is_local_address(host: str) -> bool:
-    """Whether an IP address belongs to this machine. Sends no packets."""
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.bind((host, 0))
-        except OSError:
-            return False
-    return True
-
-
 def _listen_address(local_address: BindAddress) -> BindAddress:
     """Returns the node's own address, or the wildcard address if that address is not local."""
-    if _is_local_address(local_address.host):
+    if is_local_address(local_address.host):
         return local_address
     return BindAddress("::" if ":" in local_address.host else "0.0.0.0", local_address.port)  # noqa: S104 - see above

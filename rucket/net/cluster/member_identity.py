@@ -9,12 +9,15 @@ first peer key and trusts the CAs for all of them. Peer keys can therefore be ro
 time, as in Consul's keyring.
 
 Anyone who connects sees the CA's signature and can test guessed secrets against it offline. The
-secret must therefore be random. Sources: RFC 5869 (HKDF), RFC 8410 (Ed25519 in X.509).
+secret must therefore be random, or come from `derive_secret`.
+
+Sources: RFC 5869 (HKDF), RFC 8410 (Ed25519 in X.509).
 """
 
 from __future__ import annotations
 
 import datetime as dt
+import hashlib
 import os
 import ssl
 from typing import TYPE_CHECKING, Final, cast
@@ -23,6 +26,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
@@ -60,6 +64,19 @@ _PEM: Final = serialization.Encoding.PEM
 def derive_key(secret: str, purpose: str) -> bytes:
     """Derives a 32-byte key shared by all nodes. Each purpose gets a different key."""
     return _derive(secret, f"rucket cluster key v1: {purpose}")
+
+
+def derive_secret(user: str, password: str) -> str:
+    """Derives a cluster secret from credentials, in a way that makes guessing them expensive.
+
+    The parameters are the second recommendation of RFC 9106, section 4. They must never change,
+    because the secret determines the key that encrypts the stored credentials.
+    """
+    salt = hashlib.sha256(f"rucket cluster secret v1: {user}".encode()).digest()
+    derivation = Argon2id(
+        salt=salt, length=_KEY_SIZE_BYTES, iterations=3, lanes=4, memory_cost=64 * 1024
+    )
+    return derivation.derive(password.encode(errors="surrogateescape")).hex()
 
 
 def server_name(member: str) -> str:

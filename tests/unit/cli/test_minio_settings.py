@@ -197,7 +197,6 @@ def test_a_refusal_names_the_variable(variables: dict[str, str], message: str) -
 @pytest.mark.parametrize(
     ("directory", "message"),
     [
-        ("http://minio{1...4}/data{1...2}", "distributed"),
         ("data{1..4}", "three dots"),
         ("data{4...1}", "invalid range"),
         ("data{1...999999999}", "limit is 64"),

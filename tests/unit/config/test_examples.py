@@ -41,9 +41,10 @@ def test_examples_set_what_there_is(
     assert settings.cluster.is_enabled == ("RUCKET__CLUSTER__SECRET" in environment)
 
 
-def test_the_minio_example_sets_no_ignored_variable(tmp_path: Path) -> None:
-    (environment,) = _environments(for_minio=True)
-
+@pytest.mark.parametrize("environment", _environments(for_minio=True))
+def test_the_minio_examples_set_no_ignored_variable(
+    environment: dict[str, str], tmp_path: Path
+) -> None:
     translation = translate(
         MinioCommand([str(tmp_path)]), environment | {"MINIO_ROOT_PASSWORD": _SECRET}
     )

@@ -1,0 +1,182 @@
+"""Translates the URLs of a distributed MinIO deployment to the nodes of a cluster.
+
+Every server gets the same URLs, and finds itself among them. A node's name and ports depend only
+on its own URL, so that they stay the same when a pool is added.
+
+Source: ``NewEndpoint`` in ``cmd/endpoint.go`` and ``isLocalHost`` in ``cmd/net.go`` of MinIO.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import posixpath
+import re
+import socket
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote, urlsplit
+
+from rucket.config.cluster import NODE_COUNT_MAX, NODE_COUNT_MIN
+from rucket.model.bind_address import PeerAddress, parse_peer_address
+from rucket.model.errors import ConfigurationError
+from rucket.net.cluster.host_members import is_local_address, resolve
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.bind_address import BindAddress
+
+_NAME_LENGTH_MAX: Final = 40
+_USUAL_PORT: Final = 9000
+_PORTS_PER_NODE: Final = 3
+_PORT_BLOCK_COUNT: Final = 4000
+_INTERNAL_PORTS: Final = range(19_000, 19_000 + _PORTS_PER_NODE * _PORT_BLOCK_COUNT)
+"""These ports are below Linux's ephemeral range, so outgoing connections do not occupy them."""
+
+_OTHER_FIRST_PORT: Final = 5000
+"""The start of the internal ports for a node whose S3 port is itself in `_INTERNAL_PORTS`."""
+
+
+@dataclass(frozen=True, slots=True)
+class MinioNode:
+    """One server of a distributed deployment.
+
+    Attributes:
+        address: the host and S3 port in the server's URLs.
+        drives: the paths in the server's URLs, in their given order.
+    """
+
+    address: PeerAddress
+    drives: tuple[Path, ...]
+
+    @property
+    def name(self) -> str:
+        """The node's name in the cluster, such as ``minio1`` or ``minio1-9010``."""
+        host, port, _ = self.address
+        return _label(host if port == _USUAL_PORT else f"{host}-{port}")
+
+    @property
+    def cluster_port(self) -> int:
+        """The first of the two ports for traffic between nodes, which is 19000 for S3 port 9000.
+
+        Servers on one host often have consecutive S3 ports, so a fixed offset would not work.
+        """
+        port = self.address.port
+        first = _OTHER_FIRST_PORT if port in _INTERNAL_PORTS else _INTERNAL_PORTS.start
+        return first + _PORTS_PER_NODE * ((port - _USUAL_PORT) % _PORT_BLOCK_COUNT)
+
+    @property
+    def spare_port(self) -> int:
+        """A port for the metrics that does not collide with other nodes on the same host."""
+        return self.cluster_port + _PORTS_PER_NODE - 1
+
+
+def parse_nodes(urls: Sequence[str], default_port: int) -> list[MinioNode]:
+    """Groups the URLs of drives by server.
+
+    Args:
+        urls: the URLs, whose ranges have already been expanded.
+        default_port: this server's S3 port. As in MinIO, it applies to URLs without a port.
+
+    Raises:
+        ConfigurationError: the URLs are invalid, or describe neither one server nor a cluster.
+    """
+    drives: dict[PeerAddress, list[Path]] = {}
+    for url in urls:
+        address, path = _parse_url(url, default_port)
+        if url.partition(":")[0].lower() != urls[0].partition(":")[0].lower():
+            raise ConfigurationError(
+                f"{urls[0]} and {url} have different schemes. Use either http or https in all URLs"
+            )
+        if path in drives.setdefault(address, []):
+            raise ConfigurationError(f"the drive {url} is listed twice. Remove one of the entries")
+        drives[address].append(path)
+    if len(drives) != 1 and not NODE_COUNT_MIN <= len(drives) <= NODE_COUNT_MAX:
+        raise ConfigurationError(
+            f"the URLs name {len(drives)} servers, but a Rucket cluster needs {NODE_COUNT_MIN} to "
+            f"{NODE_COUNT_MAX}. Change the number of servers, or run a single server with local "
+            "paths such as /data{1...4}"
+        )
+    return [MinioNode(address, tuple(paths)) for address, paths in drives.items()]
+
+
+def _parse_url(url: str, default_port: int) -> tuple[PeerAddress, Path]:
+    if "@" in url.partition("://")[2].partition("/")[0]:
+        raise ConfigurationError(
+            "the URL of a drive contains credentials. Remove them, and set MINIO_ROOT_USER and "
+            "MINIO_ROOT_PASSWORD"
+        )
+    invalid = ConfigurationError(
+        f"{url} is not a valid URL of a drive. Use the form http://HOST[:PORT]/PATH for all "
+        "drives, or use only local paths"
+    )
+    try:
+        parts = urlsplit(url)
+        has_port = parts.port is not None
+        address = parse_peer_address(parts.netloc if has_port else f"{parts.netloc}:{default_port}")
+    except ValueError:
+        raise invalid from None
+    path = posixpath.normpath("/" + unquote(parts.path).lstrip("/"))
+    if parts.scheme not in ("http", "https") or parts.query or parts.fragment or path == "/":
+        raise invalid
+    return address, Path(path)
+
+
+def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str) -> MinioNode:
+    """Returns the node that this server is.
+
+    As in MinIO, the node has this server's port and a host that resolves to a local address. If
+    several nodes match, the listen address decides. The machine's host name is the last resort,
+    because a pod's name may not resolve yet.
+
+    Args:
+        bind: the address on which this server listens for S3 requests.
+        node_id: the configured `cluster.node_id`, which takes precedence unless it is empty.
+
+    Raises:
+        ConfigurationError: no node matches, or several do.
+    """
+    if node_id:
+        found = [node for node in nodes if node.name == node_id]
+    else:
+        candidates = [node for node in nodes if node.address.port == bind.port]
+        addresses = {node: resolve(node.address.host) for node in candidates}
+        local = [node for node in candidates if any(map(is_local_address, addresses[node]))]
+        found = [node for node in local if bind.host in addresses[node]] or local
+        if len(found) != 1:
+            host_name = socket.gethostname().partition(".")[0].lower()
+            found = [
+                node
+                for node in found or (each for each in candidates if not addresses[each])
+                if node.address.host.partition(".")[0] == host_name
+            ]
+    if len(found) != 1:
+        raise ConfigurationError(
+            f"cannot determine which of the URLs belong to this server, which listens on {bind}. "
+            "Exactly one server in the URLs must have that port and a host that resolves to this "
+            "machine. Correct the URLs or --address, or set cluster.node_id to one of "
+            f"{', '.join(node.name for node in nodes)}"
+        )
+    return found[0]
+
+
+def discovery_source(nodes: Sequence[MinioNode]) -> str:
+    """Returns the value of `cluster.discover` that finds the nodes."""
+    entries = (f"{node.name}={node.address._replace(port=node.cluster_port)}" for node in nodes)
+    return f"hosts:{','.join(entries)}"
+
+
+def location_of(node: MinioNode, nodes: Sequence[MinioNode]) -> str | None:
+    """Returns a `cluster.location` if some of several hosts run more than one node."""
+    host_count = len({each.address.host for each in nodes})
+    return f"host={_label(node.address.host)}" if 1 < host_count < len(nodes) else None
+
+
+def _label(text: str) -> str:
+    """Converts a host to a valid node name. A checksum keeps shortened names distinct."""
+    label = re.sub(r"[^a-z0-9]+", "-", text).strip("-")
+    if len(label) <= _NAME_LENGTH_MAX:
+        return label
+    checksum = hashlib.sha256(text.encode()).hexdigest()[:8]
+    return f"{label[: _NAME_LENGTH_MAX - len(checksum) - 1].rstrip('-')}-{checksum}"

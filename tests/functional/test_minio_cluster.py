@@ -1,0 +1,86 @@
+"""Real servers that are started with MinIO's distributed command line."""
+
+from __future__ import annotations
+
+import os
+import signal
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Any
+
+import boto3
+import httpx
+import pytest
+
+from tests.support.forked_rucket import ForkedRucket
+from tests.support.polling import wait_until
+from tests.support.server import free_ports
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+_HOSTS = ("127.0.71.1", "127.0.71.2", "127.0.71.3")
+
+
+def _stop(server: ForkedRucket) -> None:
+    server.send_signal(signal.SIGTERM)
+    server.wait()
+
+
+@contextmanager
+def _running(directory: Path, port: int, password: str, **variables: str) -> Iterator[list[Any]]:
+    """Starts the nodes, and yields an S3 client for each."""
+    urls = [f"http://{host}{directory}/{host}/data{{1...2}}" for host in _HOSTS]
+    variables |= {
+        "HOME": str(directory),
+        "MINIO_ROOT_USER": "minio",
+        "MINIO_ROOT_PASSWORD": password,
+        "RUCKET__SERVER__WORKERS": "1",
+        "RUCKET__METRICS__ENABLED": "false",
+    }
+    (directory / "rucket.toml").touch()
+    with (directory / "log").open("ab") as log, ExitStack() as stack:
+        servers = []
+        for host in _HOSTS:
+            arguments = ["server", "--address", f"{host}:{port}", *urls]
+            servers.append(
+                ForkedRucket(
+                    arguments, log.fileno(), log.fileno(), cwd=directory, environment=variables
+                )
+            )
+            stack.callback(_stop, servers[-1])
+
+        def are_ready() -> bool:
+            assert all(each.poll() is None for each in servers), (directory / "log").read_text()
+            try:
+                return all(
+                    httpx.get(
+                        f"http://{host}:{port}/minio/health/cluster", trust_env=False
+                    ).is_success
+                    for host in _HOSTS
+                )
+            except httpx.TransportError:
+                return False
+
+        wait_until(are_ready, "all nodes are ready", 120)
+        keys = {"aws_access_key_id": "minio", "aws_secret_access_key": password}
+        yield [
+            boto3.client("s3", "us-east-1", endpoint_url=f"http://{host}:{port}", **keys)
+            for host in _HOSTS
+        ]
+
+
+@pytest.mark.slow
+def test_the_nodes_form_a_cluster_that_survives_a_change_of_the_root_password(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("no_proxy", ",".join(_HOSTS))
+    (port,), body = free_ports(1), os.urandom(2 << 20)
+    with _running(tmp_path, port, "first-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
+        clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
+        clients[0].put_object(Bucket="photos", Key="cat", Body=body)
+
+    with _running(
+        tmp_path, port, "new-password", MINIO_ROOT_PASSWORD_OLD="first-password"
+    ) as clients:
+        assert clients[2].get_object(Bucket="photos", Key="cat")["Body"].read() == body

@@ -43,7 +43,7 @@ _IMPLEMENTATIONS = {
     "ports/blobs.py": {"delete_local"},
     "store/blobs/device_blobs.py": {"delete"},
     "store/blobs/file_blobs.py": {"delete"},
-    "store/blobs/node_blobs.py": {"delete", "delete_from_other_devices"},
+    "store/blobs/node_blobs.py": {"delete", "_delete_file", "delete_from_other_devices"},
     "store/blobs/packed/packed_blobs.py": {"delete"},
 }
 """The functions that implement the guarded methods."""

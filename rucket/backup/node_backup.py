@@ -385,7 +385,8 @@ def _refuse_other_node(disk: Disk, directory: str, node_id: str) -> None:
 def _refuse_partial_node(snapshot: Snapshot) -> None:
     """Refuses to back up a node that stores only a subset of its cluster's blobs."""
     nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
-    if nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice):
+    disk_count = sum(node.disk_count for node in nodes)
+    if nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice, disk_count):
         raise ConfigurationError(
             f"this node is one of {len(nodes)} nodes and stores only part of the data, so you "
             "must back up the whole cluster. Run `rucket backup` with the configuration file "

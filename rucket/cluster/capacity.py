@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.cluster.erasure import Profile
-from rucket.cluster.placement import GROUP_COUNT
+from rucket.cluster.placement import GROUP_COUNT, shape
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -43,12 +43,13 @@ def _stored_shares(cluster_map: ClusterMap, preferred: Profile | None) -> dict[s
     profile = preferred and cluster_map.profile_for(preferred)
     data_count = profile.data_count if profile else 1
     holder_count = profile.fragment_count if profile else cluster_map.policy.replica_count
-    if holder_count >= len(cluster_map.nodes):  # The weights have no effect.
+    slot_count = cluster_map.slot_count_for(profile) if profile else 1
+    if slot_count == 1 and holder_count >= len(cluster_map.nodes):  # The weights have no effect.
         return {node.name: 1 / data_count for node in cluster_map.nodes}
     counts: Counter[str] = Counter()
     for group in _SAMPLED_GROUPS:
         counts.update(
-            cluster_map.fragment_holders_in(group, holder_count)
+            cluster_map.fragment_holders_in(group, shape(holder_count, slot_count))
             if profile
             else cluster_map.holders_in(group)
         )
@@ -73,7 +74,9 @@ def reencoding(
     if preferred is None:
         return None
     current, wanted = before.profile_for(preferred), after.profile_for(preferred)
-    is_too_wide = current is not None and not after.can_place(current)
+    slot_count = before.slot_count_for(current) if current else 1
+    is_allowed = slot_count == 1 or after.policy.is_per_disk
+    is_too_wide = current is not None and not (is_allowed and after.can_place(current, slot_count))
     if is_too_wide or (wanted and is_wider(wanted, current, after.policy.replica_count)):
         return str(current or "replicas"), str(wanted or "replicas")
     return None

@@ -83,33 +83,38 @@ def profile_for_domains(
 ) -> Profile | None:
     """Returns the best profile for a cluster in which a whole failure domain can fail.
 
-    The profile tolerates at least as many lost nodes as replication does (`replica_count` - 1),
-    unless the preferred profile itself tolerates fewer. Returns None if no profile is suitable.
+    Each fragment gets its own node. Returns None if no profile is suitable.
 
     Args:
         preferred: The preferred profile.
         replica_count: The number of replicas of a replicated blob.
         largest_share: Returns how many of a given number of holders may fail together.
     """
-    parity_count_min = min(preferred.parity_count, max(_COUNT_MIN, replica_count - 1))
-
-    def is_space_efficient(profile: Profile) -> bool:
-        count, data_count = profile.fragment_count, profile.data_count
-        return (
-            count < replica_count * data_count
-            or count * preferred.data_count <= preferred.fragment_count * data_count
-        )
-
-    found = [
+    found = (
         profile
-        for data_count in range(_COUNT_MIN, preferred.data_count + 1)
-        for parity_count in range(parity_count_min, preferred.parity_count + 1)
-        for profile in [Profile(data_count, parity_count)]
+        for profile in candidate_profiles(preferred, replica_count)
         if profile.fragment_count <= node_count
-        and largest_share(profile.fragment_count) <= parity_count
-        and is_space_efficient(profile)
-    ]
-    return max(found, default=None)
+        and largest_share(profile.fragment_count) <= profile.parity_count
+    )
+    return next(found, None)
+
+
+def candidate_profiles(preferred: Profile, replica_count: int) -> Iterator[Profile]:
+    """Yields the profiles that may stand in for `preferred`, starting with the best profile.
+
+    Each profile tolerates the loss of at least as many holders as replication does
+    (`replica_count` - 1), unless the preferred profile itself tolerates fewer.
+    """
+    parity_count_min = min(preferred.parity_count, max(_COUNT_MIN, replica_count - 1))
+    for data_count in reversed(range(_COUNT_MIN, preferred.data_count + 1)):
+        for parity_count in reversed(range(parity_count_min, preferred.parity_count + 1)):
+            count = data_count + parity_count
+            is_space_efficient = (
+                count < replica_count * data_count
+                or count * preferred.data_count <= preferred.fragment_count * data_count
+            )
+            if is_space_efficient:
+                yield Profile(data_count, parity_count)
 
 
 class PieceHeader(NamedTuple):

@@ -9,6 +9,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule, placement_nodes
+from rucket.cluster.slots import LocalSlot, PeerSlot, name_slots, node_of
 from rucket.model.records import NodeState
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import coding_of
@@ -19,8 +20,9 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
+    from rucket.ports.blobs import BlobSource
     from rucket.ports.clock import Clock
-    from rucket.ports.replicas import BlobPeer
+    from rucket.ports.replicas import BlobPeer, SlotSource
 
 LEAVING_GRACE_S: Final = 5.0
 """How long a node still counts toward write quorums after it has begun to leave.
@@ -37,11 +39,17 @@ def holders_of(cluster_map: ClusterMap, blob_id: BlobId) -> Sequence[str]:
     """Returns the nodes that should hold a blob's replicas, or its fragments in order.
 
     If the cluster is too small to give a fragment a node, that fragment's entry is an empty string.
+    A node with several fragments appears several times.
     """
     profile = coding_of(blob_id)
     if profile is None:
         return cluster_map.holders(blob_id)
     return cluster_map.fragment_holders(blob_id, sum(profile))
+
+
+def slots_of(cluster_map: ClusterMap, blob_id: BlobId) -> Sequence[str]:
+    """Like `holders_of`, but returns the slots on those nodes (`rucket.cluster.slots`)."""
+    return name_slots(holders_of(cluster_map, blob_id), blob_id)
 
 
 class Members:
@@ -165,6 +173,36 @@ class Members:
         by_name = self._by_name
         return [by_name[name] for name in names if name in by_name]
 
+    def sources_named(self, slots: Iterable[str], local: BlobSource) -> list[SlotSource]:
+        """Returns a reader for each slot, in order, omitting removed nodes.
+
+        This node's slots are included only for a blob with several slots.
+        """
+        sources: list[SlotSource] = []
+        for slot in slots:
+            node = node_of(slot)
+            if peer := self._by_name.get(node):
+                sources.append(peer if slot == node else PeerSlot(slot, peer))
+            elif node == self.local_name and slot != node:
+                sources.append(LocalSlot(slot, local))
+        return sources
+
+    def writable_disk_count(self, name: str) -> int:
+        """Returns how many of a node's disks accept new fragments, as last reported."""
+        node = self._nodes.get(name)
+        return 0 if node is None else node.writable_disk_count
+
+    @property
+    def has_unwritable_disks(self) -> bool:
+        """Whether new blobs get fewer fragments because a disk is full or has failed."""
+        return self.map.policy.is_per_disk and any(
+            self.writable_disk_count(node.name) < node.disk_count for node in self.map.nodes
+        )
+
+    def assigned_slots(self, blob_id: BlobId) -> list[str]:
+        """Returns the slots in which this node should hold a replica or a fragment of a blob."""
+        return [each for each in slots_of(self.map, blob_id) if node_of(each) == self.local_name]
+
     def peers_for(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns a client for each peer, in the order to try them when looking for a blob.
 
@@ -172,7 +210,7 @@ class Members:
         """
         is_replicated = coding_of(blob_id) is None
         preferred = self.map.ranked(blob_id) if is_replicated else holders_of(self.map, blob_id)
-        likely = self.peers_named(preferred)
+        likely = self.peers_named(dict.fromkeys(preferred))
         peers = likely + [each for each in self.peers if each not in likely]
         return sorted(peers, key=lambda peer: peer.is_unhealthy)
 

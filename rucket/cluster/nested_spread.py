@@ -8,6 +8,8 @@ For fragments, each fragment number draws the node with the longest straw, and d
 node's failure domain already has its share. A domain with several fragments distributes them among
 its subdomains in the same way.
 
+A node with several slots counts as that many nodes, so it may get several fragments.
+
 If no failure domain gets more than one replica or fragment, the result is the same as with
 `FlatSpread`. Switching to nested placement therefore moves only data that shares a domain
 unnecessarily.
@@ -20,6 +22,7 @@ total weight, so failure domains need no straws of their own.
 from __future__ import annotations
 
 import itertools
+from collections import Counter
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -38,11 +41,13 @@ class _Node(NamedTuple):
 
     Attributes:
         path: The node's failure domains, from the largest down to the node itself.
+        slot_count: The maximum number of fragments that the node may get.
     """
 
     path: Sequence[str]
     seed: int
     weight: float
+    slot_count: int
 
     @property
     def name(self) -> str:
@@ -60,14 +65,22 @@ class NestedSpread:
     Args:
         nodes: The nodes, sorted by name.
         paths: The failure domains of each node, largest first. All paths have the same length.
+        slot_count: The maximum number of fragments on one node. Each fragment needs its own disk.
     """
 
-    def __init__(self, nodes: Sequence[ClusterNode], paths: Mapping[str, Sequence[str]]) -> None:
+    def __init__(
+        self, nodes: Sequence[ClusterNode], paths: Mapping[str, Sequence[str]], slot_count: int = 1
+    ) -> None:
         self._nodes = nodes
         self._paths = {name: (*path, name) for name, path in paths.items()}
+        self._slot_counts = {node.name: min(node.disk_count, slot_count) for node in nodes}
+        self.total_slot_count = sum(self._slot_counts.values())
         self._sizes: tuple[int, ...] = ()
         for level in zip(*self._paths.values(), strict=True):
-            self._sizes = tuple(sorted(level.count(domain) for domain in set(level)))
+            sizes: Counter[str] = Counter()
+            for domain, name in zip(level, self._paths, strict=True):
+                sizes[domain] += self._slot_counts[name]
+            self._sizes = tuple(sorted(sizes.values()))
             if len(self._sizes) > 1:
                 break
 
@@ -96,7 +109,12 @@ class NestedSpread:
         """
         holders = [""] * count
         nodes = [
-            _Node(self._paths[node.name], sip_hash(node.name.encode(), group), node.weight)
+            _Node(
+                self._paths[node.name],
+                sip_hash(node.name.encode(), group),
+                node.weight,
+                self._slot_counts[node.name],
+            )
             for node in self._nodes
         ]
         if nodes:
@@ -140,12 +158,17 @@ def _assign(
 
     The assignments are written to `holders`. Numbers stay unassigned if there are too few nodes.
     """
+    if len(nodes) == 1 and nodes[0].slot_count > 1:
+        for number in numbers[: nodes[0].slot_count]:
+            holders[number] = nodes[0].name
+        return
     children: dict[str, list[_Node]] = {}
     for node in nodes:
         children.setdefault(node.path[depth], []).append(node)
     # A draw decides which subdomains get an extra fragment.
     ordered = sorted(children, key=lambda child: max(each.draw(0) for each in children[child]))
-    shares = _shares(tuple(len(children[child]) for child in reversed(ordered)), len(numbers))
+    sizes = tuple(sum(each.slot_count for each in children[child]) for child in reversed(ordered))
+    shares = _shares(sizes, len(numbers))
     capacity = dict(zip(reversed(ordered), shares, strict=True))
     if max(shares) <= 1:
         _assign_one_each(nodes, depth, numbers, holders)

@@ -9,6 +9,10 @@ Replicas go to the highest-ranked nodes for the group. For erasure-coded blobs, 
 assigned its own node, and that assignment stays the same when other nodes join or leave. `Policy`
 defines the failure domains over which replicas and fragments are spread.
 
+If there are too few nodes for the preferred profile, the policy may allow a node to hold several
+fragments of a blob, each on another disk. The blob's ID then records its slot count
+(`rucket.cluster.slots`), so a change of the policy does not affect the holders of existing blobs.
+
 Source: Weil et al., "CRUSH: Controlled, Scalable, Decentralized Placement of Replicated Data"
 (2006).
 """
@@ -18,16 +22,18 @@ from __future__ import annotations
 import enum
 import itertools
 import re
+from collections import Counter
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.cluster.erasure import profile_for, profile_for_domains
+from rucket.cluster.erasure import candidate_profiles, profile_for, profile_for_domains
 from rucket.cluster.flat_spread import FlatSpread
 from rucket.cluster.nested_spread import NestedSpread
 from rucket.model.crc32c import crc32c
 from rucket.model.records import NodeState
+from rucket.store.blobs.blob_ids import SLOT_COUNT_MAX, slot_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -41,6 +47,8 @@ DEFAULT_REPLICA_COUNT: Final = 3
 REPLICA_COUNT_MIN: Final = 2
 REPLICA_COUNT_MAX: Final = 5
 
+_SHAPE_BITS: Final = 8
+_TOLERANCE_GROUP_STEP: Final = 64
 _DOMAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _RANDOM_BYTE: Final = 2  # The first random byte of an ID (`rucket.store.blobs.blob_ids`).
 
@@ -48,6 +56,30 @@ _RANDOM_BYTE: Final = 2  # The first random byte of an ID (`rucket.store.blobs.b
 def group_of(blob_id: bytes) -> int:
     """Returns a blob's placement group, which is derived from the first random bytes of the ID."""
     return int.from_bytes(blob_id[_RANDOM_BYTE : _RANDOM_BYTE + 2], "big") % GROUP_COUNT
+
+
+def shape(fragment_count: int, slot_count: int) -> int:
+    """Packs the two counts that determine the holders of a blob within its placement group.
+
+    For a blob with one fragment per node, the shape equals the fragment count.
+    """
+    return fragment_count | (slot_count - 1) << _SHAPE_BITS
+
+
+def has_slots(blob_shape: int) -> bool:
+    """Returns whether a node may hold several fragments of a blob with the given `shape`."""
+    return blob_shape >> _SHAPE_BITS > 0
+
+
+@enum.unique
+class FragmentsPer(enum.StrEnum):
+    """The unit that holds at most one fragment of a blob."""
+
+    AUTO = "auto"
+    """An existing cluster keeps its unit, and a new cluster uses disks."""
+
+    NODE = "node"
+    DISK = "disk"
 
 
 @enum.unique
@@ -79,11 +111,20 @@ class Policy(NamedTuple):
         replica_count: The number of replicas of each replicated blob.
         is_nested: Whether replicas are also spread over the smaller failure domains within those
             that `rule` names. This is False until the cluster has agreed on a policy.
+        is_per_disk: Whether a node may get one fragment of a new blob for each of its disks.
     """
 
     rule: Rule = Rule.REPLICATED
     replica_count: int = DEFAULT_REPLICA_COUNT
     is_nested: bool = False
+    is_per_disk: bool = False
+
+
+class Tolerance(NamedTuple):
+    """How many nodes, or alternatively how many disks, a fully stored blob can lose."""
+
+    node_count: int
+    disk_count: int
 
 
 def parse_location(text: str) -> dict[str, str]:
@@ -108,14 +149,17 @@ def parse_location(text: str) -> dict[str, str]:
 INITIAL_POLICY: Final = Policy()
 
 
-def nodes_hold_subset(node_count: int, choice: PlacementChoice | None) -> bool:
+def nodes_hold_subset(node_count: int, choice: PlacementChoice | None, disk_count: int = 0) -> bool:
     """Returns whether, at this cluster size, each node holds only a subset of the blobs.
 
     That is the case if there are fewer replicas than nodes, or if blobs are erasure-coded.
 
     Args:
         choice: The placement that the cluster has agreed on, or None.
+        disk_count: The total number of the nodes' disks.
     """
+    if choice is not None and choice.is_per_disk:
+        node_count = max(node_count, disk_count)
     return node_count > (
         DEFAULT_REPLICA_COUNT if choice is None else min(DEFAULT_REPLICA_COUNT, choice.copy_count)
     )
@@ -123,7 +167,10 @@ def nodes_hold_subset(node_count: int, choice: PlacementChoice | None) -> bool:
 
 def agreed_policy(choice: PlacementChoice | None) -> Policy | None:
     """Returns the policy that the cluster has agreed on, or None if there is none yet."""
-    return None if choice is None else Policy(Rule(choice.rule), choice.copy_count, is_nested=True)
+    if choice is None:
+        return None
+    rule = Rule(choice.rule)
+    return Policy(rule, choice.copy_count, is_nested=True, is_per_disk=choice.is_per_disk)
 
 
 class ClusterMap:
@@ -142,14 +189,24 @@ class ClusterMap:
         )
         self.policy = policy
         self._spread: FlatSpread | NestedSpread
+        self._slot_spread = lru_cache(maxsize=SLOT_COUNT_MAX)(self._nested_spread)
         if policy.is_nested:
-            paths = {node.name: failure_domains(node, policy.rule) for node in self.nodes}
-            self._spread = NestedSpread(self.nodes, paths)
+            self._spread = self._slot_spread(1)
         else:
             domains = {node.name: _flat_domain(node, policy.rule) for node in self.nodes}
             self._spread = FlatSpread(self.nodes, domains)
         self._ranked = lru_cache(maxsize=GROUP_COUNT)(self._spread.rank)
-        self._assigned = lru_cache(maxsize=GROUP_COUNT)(self._spread.assign)
+        self._assigned = lru_cache(maxsize=GROUP_COUNT)(self._assign)
+        self._profiles = lru_cache(maxsize=1)(self._find_profiles)
+
+    def _nested_spread(self, slot_count: int) -> NestedSpread:
+        paths = {node.name: failure_domains(node, self.policy.rule) for node in self.nodes}
+        return NestedSpread(self.nodes, paths, slot_count)
+
+    def _assign(self, group: int, blob_shape: int) -> Sequence[str]:
+        extra_count, count = divmod(blob_shape, 1 << _SHAPE_BITS)
+        spread = self._slot_spread(extra_count + 1) if extra_count else self._spread
+        return spread.assign(group, count)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, ClusterMap) and self._identity == other._identity
@@ -165,7 +222,11 @@ class ClusterMap:
     def fingerprint(self) -> int:
         """A checksum of the policy and nodes, for checking that nodes agree on the placement."""
         nodes = [(node.name, node.location, node.weight) for node in self.nodes]
-        return crc32c(msgspec.json.encode([self.policy, nodes]))
+        disk_counts = [node.disk_count for node in self.nodes]
+        # During an upgrade, the result must equal that of the releases without fragments per disk.
+        has_disks = self.policy.is_per_disk or max(disk_counts, default=1) > 1
+        fields = [self.policy, nodes, disk_counts] if has_disks else [self.policy[:3], nodes]
+        return crc32c(msgspec.json.encode(fields))
 
     def with_nodes(self, nodes: Iterable[ClusterNode]) -> ClusterMap:
         """Returns a map that applies the same policy to a different set of nodes."""
@@ -192,23 +253,47 @@ class ClusterMap:
 
         Returns None if erasure coding would save no space over replication.
         """
-        if isinstance(self._spread, FlatSpread):
-            return profile_for(preferred, self._spread.domain_count)
-        replica_count, largest_share = self.policy.replica_count, self._spread.largest_share
-        return profile_for_domains(preferred, len(self.nodes), replica_count, largest_share)
+        return next(iter(self._profiles(preferred)), None)
 
-    def can_place(self, profile: Profile) -> bool:
+    def profiles_for(self, preferred: Profile) -> Sequence[Profile]:
+        """Returns the result of `profile_for`, followed by the profiles that need fewer disks."""
+        return self._profiles(preferred)
+
+    def _find_profiles(self, preferred: Profile) -> Sequence[Profile]:
+        replica_count = self.policy.replica_count
+        if isinstance(self._spread, FlatSpread):
+            per_node = profile_for(preferred, self._spread.domain_count)
+        else:
+            largest_share = self._spread.largest_share
+            per_node = profile_for_domains(preferred, len(self.nodes), replica_count, largest_share)
+        per_disk = [
+            profile
+            for profile in candidate_profiles(preferred, replica_count)
+            if (per_node is None or profile > per_node)
+            and self.can_place(profile, self.slot_count_for(profile))
+        ]
+        return per_disk * self.policy.is_per_disk + ([per_node] if per_node else [])
+
+    def slot_count_for(self, profile: Profile) -> int:
+        """Returns the maximum number of fragments that one node may get of a new blob."""
+        if not self.policy.is_per_disk or self.can_place(profile):
+            return 1
+        return min(profile.parity_count, SLOT_COUNT_MAX)
+
+    def can_place(self, profile: Profile, slot_count: int = 1) -> bool:
         """Returns whether the cluster can place blobs that have the given erasure coding profile.
 
-        Each fragment needs its own node, and the blob must survive the loss of any failure domain.
+        Each fragment needs its own slot, and the blob must survive the loss of any failure domain.
         """
-        if profile.fragment_count > len(self.nodes):
+        if profile.fragment_count > self.total_slot_count(slot_count):
             return False
-        if isinstance(self._spread, FlatSpread):
-            return True
-        return self._spread.largest_share(profile.fragment_count) <= profile.parity_count
+        return (self.domain_spare_count(profile, slot_count) or 0) >= 0
 
-    def domain_spare_count(self, profile: Profile) -> int | None:
+    def total_slot_count(self, slot_count: int = 1) -> int:
+        """Returns how many fragments the nodes can hold of a blob with the given slot count."""
+        return self._slot_spread(slot_count).total_slot_count
+
+    def domain_spare_count(self, profile: Profile, slot_count: int = 1) -> int | None:
         """How many spare fragments remain after the loss of the largest failure domain.
 
         The result is negative if that loss makes a blob unreadable, and None until the cluster has
@@ -216,21 +301,47 @@ class ClusterMap:
         """
         if isinstance(self._spread, FlatSpread):
             return None
-        placed_count = min(profile.fragment_count, len(self.nodes))
-        return placed_count - self._spread.largest_share(placed_count) - profile.data_count
+        spread = self._slot_spread(slot_count)
+        placed_count = min(profile.fragment_count, spread.total_slot_count)
+        return placed_count - spread.largest_share(placed_count) - profile.data_count
+
+    def tolerance(self, profile: Profile | None) -> Tolerance:
+        """Returns the losses that a new blob survives. A profile of None means replicas."""
+        if profile is None:
+            spare_count = max(0, min(self.policy.replica_count, len(self.nodes)) - 1)
+            return Tolerance(spare_count, spare_count)
+        blob_shape = shape(profile.fragment_count, self.slot_count_for(profile))
+        node_count = min(
+            tolerated_count(Counter(self._assigned(group, blob_shape)).values(), profile.data_count)
+            for group in range(0, GROUP_COUNT, _TOLERANCE_GROUP_STEP)
+        )
+        return Tolerance(node_count, profile.parity_count)
 
     def fragment_holders(self, blob_id: BlobId, count: int) -> Sequence[str]:
-        """The nodes that should each hold one of the `count` fragments of a blob.
+        """The nodes that should hold the `count` fragments of a blob.
 
         For a new blob, the node at position N in the result gets fragment N. A node keeps its
-        fragment if its position changes (`rucket.cluster.blobs.fragment_plan`). If there are too
-        few nodes, some names are empty.
+        fragment if its position changes (`rucket.cluster.blobs.fragment_plan`). A node appears once
+        for each of its fragments. If there are too few nodes, some names are empty.
         """
-        return self.fragment_holders_in(group_of(blob_id), count)
+        return self._assigned(group_of(blob_id), shape(count, slot_count_of(blob_id)))
 
     def fragment_holders_in(self, group: int, count: int) -> Sequence[str]:
-        """Like `fragment_holders`, but takes a placement group instead of a single blob."""
+        """Like `fragment_holders`, but takes a placement group and a `shape` instead of a blob."""
         return self._assigned(group, count)
+
+
+def tolerated_count(shares: Iterable[int], required_count: int) -> int:
+    """Returns how many nodes a blob can lose, if the nodes with the most fragments fail first.
+
+    The result is negative if the blob is already unreadable.
+
+    Args:
+        shares: The number of replicas or distinct fragments on each node.
+        required_count: The number of replicas or distinct fragments that a read needs.
+    """
+    remaining_counts = itertools.accumulate(sorted(shares))
+    return sum(count >= required_count for count in remaining_counts) - 1
 
 
 def _flat_domain(node: ClusterNode, rule: Rule) -> str:
@@ -270,7 +381,7 @@ def placement_nodes(
     The fields that do not affect a `ClusterMap` are reset.
     """
     return [
-        msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0)
+        msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0, writable_disk_count=1)
         for node in nodes
         if include_out or not node.is_out
     ]

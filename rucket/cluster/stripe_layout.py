@@ -1,7 +1,8 @@
 """Decides which erasure-coded blobs no longer fit the cluster topology and must be re-encoded.
 
-A blob does not fit if it has more fragments than there are nodes, or too many fragments in one
-failure domain. It then tolerates fewer failures than it should.
+A blob does not fit if it has more fragments than there are slots, or too many fragments in one
+failure domain. It then tolerates fewer failures than it should. A blob with several slots also does
+not fit once the cluster has returned to one fragment per node.
 
 Re-encoding moves all of a blob's data, and a node that is marked out may still return with its
 fragments. While a node is out, a blob is therefore re-encoded only if it can no longer tolerate the
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.blobs.census import full_spare_count, take_census
 from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of
-from rucket.store.blobs.blob_ids import BlobKind, coding_of
+from rucket.store.blobs.blob_ids import BlobKind, coding_of, slot_count_of
 
 if TYPE_CHECKING:
     from rucket.cluster.members import Members
@@ -50,19 +51,27 @@ class StripeLayoutCheck:
     def is_too_wide(self, blob_id: bytes) -> bool:
         """See `LayoutCheck.is_too_wide`."""
         coding, members = coding_of(blob_id), self._members
-        if coding is None or members.map.can_place(Profile(*coding)):
+        if coding is None:
             return False
-        fits_full_cluster = members.full_map.can_place(Profile(*coding))
-        spare_count_min = min(TOLERATED_LOSSES, members.map.policy.replica_count - 1)
-        if not fits_full_cluster or len(members.map.nodes) - coding[0] < spare_count_min:
+        profile, slot_count = Profile(*coding), slot_count_of(blob_id)
+        if slot_count > 1 and not members.map.policy.is_per_disk:
             return True
-        return (members.map.domain_spare_count(Profile(*coding)) or 0) < 0
+        if members.map.can_place(profile, slot_count):
+            return False
+        if not members.full_map.can_place(profile, slot_count):
+            return True
+        spare_count_min = min(TOLERATED_LOSSES, members.map.policy.replica_count - 1)
+        if members.map.total_slot_count(slot_count) - profile.data_count < spare_count_min:
+            return True
+        return (members.map.domain_spare_count(profile, slot_count) or 0) < 0
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
         """See `LayoutCheck.is_as_safe`."""
         members = self._members
         new, old = take_census(self._local, members, [blob_id, other_id])
         # A holder that did not respond probably still has its part of the old blob.
-        unconfirmed = old.unreachable.intersection(holders_of(members.map, other_id))
+        unconfirmed = [
+            each for each in holders_of(members.map, other_id) if each in old.unreachable
+        ]
         target = full_spare_count(blob_id, members.map.policy.replica_count)
         return new.spare_count >= min(old.spare_count + len(unconfirmed), target)

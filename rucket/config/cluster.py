@@ -14,6 +14,7 @@ from rucket.cluster.placement import (
     DEFAULT_REPLICA_COUNT,
     REPLICA_COUNT_MAX,
     REPLICA_COUNT_MIN,
+    FragmentsPer,
     Rule,
     parse_location,
 )
@@ -114,9 +115,14 @@ class ClusterSettings(Section):
             remaining replicas are written immediately afterwards.
         levels: overrides of `level` for individual storage classes.
         fragments: erasure coding profile for large objects, as data and parity fragments. It
-            applies to clusters of 4 or more nodes, and small clusters use fewer fragments. Each
-            parity fragment tolerates the loss of a node. ``off`` stores replicas instead. Use the
-            same value on all nodes.
+            needs at least 4 nodes or disks, and small clusters use fewer fragments. Each parity
+            fragment tolerates the loss of a disk. ``off`` stores replicas instead. Use the same
+            value on all nodes.
+        fragments_per: whether a node holds at most one fragment of an object (``node``), or up to
+            one on each of its disks (``disk``). With ``disk``, a small cluster needs less space,
+            but may survive the loss of only one node. ``auto`` keeps the layout of an existing
+            cluster, and selects ``disk`` for a new cluster. A change takes effect once all nodes
+            have the same value, and re-encodes the large objects.
         fragments_from_bytes: minimum size of objects and parts that are erasure-coded.
         local_reads: serve a GET or HEAD with ``x-rucket-consistency: local`` from this node's
             metadata, which works even without a quorum. Objects and permissions may be stale.
@@ -142,6 +148,7 @@ class ClusterSettings(Section):
     level: DurabilityLevel = DurabilityLevel.REPLICATED
     levels: dict[str, DurabilityLevel] = Field(default_factory=dict)
     fragments: Annotated[str, AfterValidator(_fragments)] = "8+4"
+    fragments_per: FragmentsPer = FragmentsPer.AUTO
     fragments_from_bytes: int = Field(default=1024 * 1024, ge=64 * 1024, le=1 << 40)
     local_reads: bool = False
 

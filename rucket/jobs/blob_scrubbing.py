@@ -20,6 +20,7 @@ from rucket.model.work_queue import WorkQueue
 from rucket.ports.index import Table
 from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import prefix_end, referenced_among
+from rucket.store.blobs.blob_ids import blob_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -88,7 +89,8 @@ class HeldBlobs:
     finds the blobs that are missing from the node.
 
     Args:
-        list_ids: See `Blobs.list_ids`. Continuing a listing is cheaper than starting a new listing.
+        list_ids: See `NodeBlobs.list_files`. Continuing a listing is cheaper than starting a new
+            listing.
     """
 
     def __init__(
@@ -112,7 +114,8 @@ class HeldBlobs:
             listed = [each for each, _ in self._list_ids(_id_before(start), count)]
             listed = [each for each in listed if stop is None or each < stop]
             try:
-                self._referenced = set(referenced_among(self._index, listed))
+                live = set(referenced_among(self._index, map(blob_of, listed)))
+                self._referenced = {each for each in listed if blob_of(each) in live}
             except CorruptionError:
                 self._referenced = {each for each in listed if _is_referenced(self._index, each)}
         self._start, self._listed = start, listed
@@ -300,6 +303,6 @@ def _is_referenced(index: IndexReader, blob_id: BlobId) -> bool:
     reference.
     """
     try:
-        return bool(referenced_among(index, [blob_id]))
+        return bool(referenced_among(index, [blob_of(blob_id)]))
     except CorruptionError:
         return True

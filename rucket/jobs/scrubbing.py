@@ -54,6 +54,7 @@ from rucket.model.errors import (
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
+from rucket.store.blobs.blob_ids import blob_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -450,7 +451,7 @@ class Scrubber:
     async def _report(self, findings: list[Finding]) -> None:
         users = await self._users_of(findings)
         for finding in findings:
-            used_by = [] if finding.blob_id is None else users.get(finding.blob_id, [])
+            used_by = [] if finding.blob_id is None else users.get(blob_of(finding.blob_id), [])
             outcome = await self._ports.tasks.run_blocking(self._isolate, finding, used_by)
             self._ports.observer.found(finding.kind)
             _logger.error(
@@ -461,14 +462,14 @@ class Scrubber:
                 "; used by " + ", ".join(map(str, used_by)) if used_by else "",
                 f"; {outcome}" if outcome else "",
             )
-        blob_ids = [each.blob_id for each in findings if each.blob_id is not None]
+        blob_ids = [blob_of(each.blob_id) for each in findings if each.blob_id is not None]
         if blob_ids and self._ports.report_losses is not None:
             # If this fails, the blobs stay queued, and the scrubber need not repeat the step.
             with suppress(OperatingError):
                 await self._ports.report_losses(blob_ids)
 
     async def _users_of(self, findings: list[Finding]) -> dict[BlobId, list[BlobUser]]:
-        blob_ids = {finding.blob_id for finding in findings if finding.blob_id is not None}
+        blob_ids = {blob_of(each.blob_id) for each in findings if each.blob_id is not None}
         if not blob_ids or self._search_count >= SEARCHES_PER_CYCLE_MAX:
             return {}
         self._search_count += 1

@@ -575,6 +575,10 @@ class DeviceHungError(DeviceUnavailableError):
     """A device has been unresponsive for a long time, so the operation was not attempted."""
 
 
+class NoFreeDiskError(DeviceUnavailableError):
+    """Each disk that could store a fragment already has another fragment of the same blob."""
+
+
 class WriteQuorumError(DeviceUnavailableError):
     """Too few nodes accepted the replicas or fragments of a blob. The blob is discarded.
 

@@ -72,3 +72,4 @@ FURTHER_KEYS_VERSION: Final = 8  # A new key or secret from another region is no
 GRANT_TIMES_VERSION: Final = 8  # Earlier states keep their end times and deleted IAM records.
 PERMISSION_STATUS_VERSION: Final = 8  # A restriction lane stores its peer's pending grants.
 EVENT_LOSSES_VERSION: Final = 8  # The index records when the event stream last lost events.
+SLOTS_VERSION: Final = 8  # A node may hold several fragments of a blob, each on another disk.

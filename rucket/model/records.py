@@ -432,6 +432,9 @@ class ClusterNode(Record, frozen=True):
             is none. The node is not marked out during the window.
         has_joined: whether the node has ever joined. Nodes set this flag themselves, starting with
             cluster version 3.
+        disk_count: the number of independent disks that store the node's blobs, including failed
+            disks. Nodes report both counts starting with cluster version 8.
+        writable_disk_count: how many of those disks currently accept new fragments.
     """
 
     name: str
@@ -443,6 +446,8 @@ class ClusterNode(Record, frozen=True):
     is_out: bool = False
     maintenance_until_ms: int = 0
     has_joined: bool = False
+    disk_count: int = 1
+    writable_disk_count: int = 1
 
 
 class PlacementChoice(Record, frozen=True):
@@ -451,13 +456,16 @@ class PlacementChoice(Record, frozen=True):
     Attributes:
         rule: the widest failure domain to spread replicas over (`rucket.cluster.placement.Rule`).
         copy_count: the number of replicas of each blob that is not erasure-coded.
+        is_per_disk: whether a node may hold one fragment of a blob on each of its disks. This
+            requires cluster version 8.
     """
 
     rule: str
     copy_count: int
+    is_per_disk: bool = False
 
     def __str__(self) -> str:
-        return f"{self.copy_count} copies, {self.rule}"
+        return f"{self.copy_count} copies, {self.rule}" + ", fragments per disk" * self.is_per_disk
 
 
 class AgreedPlacement(Record, frozen=True):

@@ -53,6 +53,7 @@ BATCH_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 CRC: Final = struct.Struct(">I")
 NUMBER: Final = struct.Struct(">Q")
 BACKLOG: Final = struct.Struct(">4Q")
+DISK_COUNTS: Final = struct.Struct(">HH")
 DISK_USAGE: Final = struct.Struct(">2Q")
 MISSING_SIZE: Final = 2**64 - 1
 

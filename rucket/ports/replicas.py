@@ -27,6 +27,13 @@ class DiskUsage(NamedTuple):
     size_bytes: int
 
 
+class DiskCounts(NamedTuple):
+    """The number of a node's independent disks, and how many of them accept new fragments."""
+
+    total: int
+    writable: int
+
+
 class BlobHead(NamedTuple):
     """The size of a stored blob and a range of its bytes.
 
@@ -60,12 +67,19 @@ class ReplicaStore(Blobs, Protocol):
         """
         ...
 
+    def has_disk_for(self, file_id: BlobId) -> bool:
+        """Returns whether a slot's file fits on a disk that has no other slot of the blob.
+
+        The result is True for the ID of a whole blob.
+        """
+        ...
+
     def device_for_replica(self, blob_id: BlobId) -> int:
         """Returns the device that is expected to store a new replica. Does not block."""
         ...
 
     def list_groups(self, groups: Iterable[int]) -> Iterator[tuple[int, list[BlobId]]]:
-        """Yields each placement group in ascending order, with the sorted IDs of its local blobs.
+        """Yields each placement group in ascending order, with the sorted IDs of its local files.
 
         Each call reads the directories again, so pass all groups in a single call. The iterator
         blocks on I/O, but does not keep any files open between groups. Lost devices are skipped.
@@ -110,6 +124,10 @@ class ReplicaStore(Blobs, Protocol):
 
     def accepts_replicas(self) -> bool:
         """Whether any device is writable, regardless of its free space."""
+        ...
+
+    def disk_counts(self) -> DiskCounts:
+        """Checks all devices. The total includes failed disks, and excludes draining disks."""
         ...
 
     def replica_space_bytes(self) -> int:
@@ -183,7 +201,38 @@ def never_skip() -> bool:
     return False
 
 
-class BlobPeer(FragmentSource, Protocol):
+class SlotSource(Protocol):
+    """Reads the one replica or fragment of a blob that a peer or a slot holds."""
+
+    name: str
+
+    def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
+        """Returns the size of the peer's replica, or None if the peer has no usable replica.
+
+        If the transport can return data in the same round trip, the result also contains the
+        requested range, truncated at the end of the replica. Otherwise, the result contains no
+        data. Raises the same errors as `BlobPeer.sizes`.
+        """
+        ...
+
+    def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
+        """Reads and verifies exactly `size_bytes` bytes of the peer's replica.
+
+        The size limit is `rucket.model.replica_messages.READ_SIZE_BYTES_MAX`.
+
+        Raises:
+            FileNotFoundError: the peer has no replica.
+            DeviceUnavailableError: the peer is unreachable.
+            DeviceError: the peer cannot read the replica.
+        """
+        ...
+
+    def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
+        """Starts a `read` without blocking."""
+        ...
+
+
+class BlobPeer(SlotSource, FragmentSource, Protocol):
     """A peer node and the replicas that it stores. Thread-safe.
 
     Blocking calls have a timeout, and they do not block at all while the peer is known to be down.
@@ -193,7 +242,6 @@ class BlobPeer(FragmentSource, Protocol):
         space_bytes: the free space that the peer last advertised (`rucket.model.node_space`).
     """
 
-    name: str
     space_bytes: int
 
     @property
@@ -245,31 +293,6 @@ class BlobPeer(FragmentSource, Protocol):
 
         Blocks while the send queue is full. The callbacks have the same meaning as in `send`.
         """
-        ...
-
-    def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
-        """Returns the size of the peer's replica, or None if the peer has no usable replica.
-
-        If the transport can return data in the same round trip, the result also contains the
-        requested range, truncated at the end of the replica. Otherwise, the result contains no
-        data. Raises the same errors as `sizes`.
-        """
-        ...
-
-    def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
-        """Reads and verifies exactly `size_bytes` bytes of the peer's replica.
-
-        The size limit is `rucket.model.replica_messages.READ_SIZE_BYTES_MAX`.
-
-        Raises:
-            FileNotFoundError: the peer has no replica.
-            DeviceUnavailableError: the peer is unreachable.
-            DeviceError: the peer cannot read the replica.
-        """
-        ...
-
-    def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
-        """Starts a `read` without blocking."""
         ...
 
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
@@ -354,6 +377,13 @@ class BlobPeer(FragmentSource, Protocol):
 
     def disk_usage(self) -> DiskUsage:
         """Returns the used and total capacity of the peer's devices.
+
+        Raises the same errors as `repair_backlog`.
+        """
+        ...
+
+    def disk_counts(self) -> DiskCounts:
+        """See `ReplicaStore.disk_counts`. Requires cluster version 8.
 
         Raises the same errors as `repair_backlog`.
         """

@@ -97,7 +97,8 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
         with index.snapshot() as snapshot:
             position = applied_position(snapshot)
             nodes = [each for each in cluster_nodes(snapshot) if each.state is not NodeState.GONE]
-            is_partial = nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice)
+            choice, disk_count = agreed_placement(snapshot).choice, sum(n.disk_count for n in nodes)
+            is_partial = nodes_hold_subset(len(nodes), choice, disk_count)
         commands.open(*position)
         last_committed = max(position[0], commands.last, snapshot_position)
         # Entries recently fetched from peers supersede the node's uncommitted entries.

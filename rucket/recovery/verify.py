@@ -34,7 +34,7 @@ from rucket.model.names import BlobId
 from rucket.recovery.exclusive_access import offline
 from rucket.recovery.report import Area, VerifyReport
 from rucket.recovery.verify_index import IndexCheck, check_position
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_ids, slot_of
 from rucket.store.blobs.device_preparation import read_identity, read_registry
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.mirrors.mirror_inspection import check_mirrors
@@ -394,7 +394,8 @@ def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress:
     referenced = sorted(index.references.keys() | index.reference_rows.keys())
     size_bytes = 0
     for done, blob_id in enumerate(referenced, start=1):
-        size_bytes += _check_blob(blobs, BlobId(blob_id), index, report)
+        for file_id in slot_ids(BlobId(blob_id)):
+            size_bytes += _check_blob(blobs, file_id, index, report)
         progress("blobs", done, len(referenced))
     orphans = garbage = 0
     for blob_id in _stored_ids(blobs, report):
@@ -428,7 +429,7 @@ def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: Verify
             verify_blob(reader, 0, reader.size_bytes)
             size_bytes = reader.size_bytes
     except FileNotFoundError:
-        if not index.has_only_share:  # otherwise a peer may store it
+        if not index.has_only_share and slot_of(blob_id) is None:  # otherwise a peer may store it
             report.add(Area.BLOBS, subject, "the blob is missing")
         return 0
     except DeviceUnavailableError:

@@ -67,13 +67,14 @@ class IndexCheck:
         self.reference_rows: dict[bytes, int] = {}
         self.garbage: set[bytes] = set()
         self.cluster_node_count = 0
+        self._disk_count = 0
         self._placement: PlacementChoice | None = None
         self.is_intact = True
 
     @property
     def has_only_share(self) -> bool:
         """Whether this node stores only a subset of the cluster's blobs."""
-        return nodes_hold_subset(self.cluster_node_count, self._placement)
+        return nodes_hold_subset(self.cluster_node_count, self._placement, self._disk_count)
 
     def read(self, index: SqliteIndexReader) -> None:
         """Reads every row, then compares the totals with the stored counters.
@@ -171,8 +172,9 @@ class IndexCheck:
                     self._counts[bucket_id, "noncurrent bytes"] += metadata.size_bytes
             case MultipartUpload() if isinstance(bucket_id, int):
                 self._counts[bucket_id, "uploads"] += 1
-            case ClusterNode(state=state):
+            case ClusterNode(state=state, disk_count=disk_count):
                 self.cluster_node_count += state is not NodeState.GONE
+                self._disk_count += 0 if state is NodeState.GONE else disk_count
             case AgreedPlacement(choice=choice):
                 self._placement = choice
             case int(count) if isinstance(blob_id, bytes):

@@ -455,7 +455,8 @@ class ChangeClusterNode(Record, frozen=True, tag=21):
     """Adds a node to the cluster or updates a node. Fields that are None are left unchanged.
 
     For a removed node, only the state can be changed. When a node registers itself, the command has
-    an address and no state. The last two fields require cluster version 3.
+    an address and no state. `is_out` and `maintenance_until_ms` require cluster version 3, and the
+    disk counts require version 8.
     """
 
     commit_id: Id
@@ -467,6 +468,8 @@ class ChangeClusterNode(Record, frozen=True, tag=21):
     state: NodeState | None = None
     is_out: bool | None = None
     maintenance_until_ms: int | None = None
+    disk_count: int | None = None
+    writable_disk_count: int | None = None
 
 
 class PauseMoving(Record, frozen=True, tag=22):

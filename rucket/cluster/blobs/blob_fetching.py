@@ -17,13 +17,14 @@ from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.fragments.streams import RUN_STRIPES_MAX
 from rucket.cluster.placement import group_of
+from rucket.cluster.slots import node_of, slot_name, slots_on
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.blob_streams import TransferBudget
 from rucket.state.rows import referenced_among
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_ids
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader, BlobWriter
     from rucket.ports.index import IndexReader
-    from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore
+    from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore, SlotSource
     from rucket.ports.threads import Lock
 
 CHUNK_SIZE_BYTES: Final = 1024 * 1024
@@ -202,26 +203,31 @@ class BlobFetcher:
                 yield _read_from_any(reads, offset, size_bytes), size_bytes
 
     def build_fragment(
-        self, census: Census, number: int, may_store: Callable[[], bool]
+        self,
+        census: Census,
+        number: int,
+        may_store: Callable[[], bool],
+        file_id: BlobId | None = None,
     ) -> Generator[int, None, bool]:
         """Copies a fragment if a peer has it, or else rebuilds it. Returns whether it was stored.
 
         Args:
             may_store: Returns whether the fragment may be stored. It is called when the whole
                 fragment is built, just before the file is renamed to its final name.
+            file_id: The file to store. None means the file with the ID of the blob.
         """
         coding = coding_of(census.blob_id)
         assert coding is not None, "only erasure-coded blobs have fragments"
         coder = coder_for(Profile(*coding))
-        sources = self._sources(census)
+        sources = self._fragment_sources(census)
         owners = {name for name, held in census.fragment_numbers.items() if held == number}
         attempts = [
             _copy_fragment(source, census, coder, number)
-            for source in (self._members.peers_named(sorted(owners)) if owners else ())
+            for source in self._members.sources_named(sorted(owners), self._local)
         ]
         attempts.append(_rebuild_fragment(sources, census, coder, number, self.read_ahead))
         attempts.append(self._rebuild_with_damaged(census, coder, number))
-        return (yield from self._store(census, attempts, may_store))
+        return (yield from self._store(census, attempts, may_store, file_id))
 
     def _rebuild_with_damaged(self, census: Census, coder: Coder, number: int) -> _Chunks:
         """Rebuilds a fragment with the help of the files that the census does not count.
@@ -230,17 +236,28 @@ class BlobFetcher:
         own header, so the fragment can still supply a stripe that is damaged on another node.
         """
         blob_id, counted = census.blob_id, census.fragment_numbers
-        damaged, local = [], None
-        for peer in self._members.peers:
-            if peer.name not in counted and peer.name not in census.unreachable:
+        members, file_ids, local = self._members, slot_ids(blob_id), None
+        damaged = [each for each in slots_on(members.local_name, blob_id) if each not in counted]
+        for peer in members.peers:
+            uncounted = [each for each in file_ids if slot_name(peer.name, each) not in counted]
+            if uncounted and peer.name not in census.unreachable and not peer.is_unreachable:
                 with suppress(DeviceError):
-                    if not peer.is_unreachable and peer.sizes([blob_id]) == [census.size_bytes]:
-                        damaged.append(peer)
-        sources = self._sources(census) + damaged
+                    for file_id, size_bytes in zip(uncounted, peer.sizes(uncounted), strict=True):
+                        if size_bytes == census.size_bytes:
+                            damaged.append(slot_name(peer.name, file_id))
+        further = members.sources_named(damaged, self._local)
         with suppress(*_SOURCE_ERRORS):
             local = self._local.open(blob_id)
-        if damaged or local is not None:
+        if further or local is not None:
+            sources = self._fragment_sources(census) + further
             yield from _rebuild_fragment(sources, census, coder, number, self.read_ahead, local)
+
+    def _fragment_sources(self, census: Census) -> list[SlotSource]:
+        """Like `_sources`, but returns slots. This node's other slots come first."""
+        sources = self._members.sources_named(census.fragment_numbers, self._local)
+        first = group_of(census.blob_id) % len(sources) if sources else 0
+        rotated = sources[first:] + sources[:first]
+        return sorted(rotated, key=lambda each: node_of(each.name) != self._members.local_name)
 
     def _sources(self, census: Census) -> list[BlobPeer]:
         """Returns the peers that hold part of a blob, in an order that spreads the load."""
@@ -249,12 +266,16 @@ class BlobFetcher:
         return peers[first:] + peers[:first]
 
     def _store(
-        self, census: Census, attempts: Sequence[_Chunks], may_store: Callable[[], bool]
+        self,
+        census: Census,
+        attempts: Sequence[_Chunks],
+        may_store: Callable[[], bool],
+        file_id: BlobId | None = None,
     ) -> Generator[int, None, bool]:
         """Stores the first attempt that delivers the whole file. Returns whether it was stored."""
         blob_id = census.blob_id
         for chunks in attempts:
-            writer = self._local.create_replica(blob_id, census.size_bytes)
+            writer = self._local.create_replica(file_id or blob_id, census.size_bytes)
             try:
                 if (yield from self._write(census, chunks, writer)):
                     with self._lock:
@@ -326,7 +347,7 @@ def _wait_for(pending_read: PendingRead) -> bytes:
             return bytes(data)
 
 
-def _read_file(source: BlobPeer, census: Census, chunk_size_bytes: int) -> _Chunks:
+def _read_file(source: SlotSource, census: Census, chunk_size_bytes: int) -> _Chunks:
     """Reads a peer's replica or fragment, and keeps the next read in flight."""
     reads: deque[PendingRead] = deque()
     offset = 0
@@ -339,7 +360,7 @@ def _read_file(source: BlobPeer, census: Census, chunk_size_bytes: int) -> _Chun
         yield data, len(data)
 
 
-def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) -> _Chunks:
+def _copy_fragment(source: SlotSource, census: Census, coder: Coder, number: int) -> _Chunks:
     """Reads a peer's fragment in whole pieces, and checks the fragment number of each piece.
 
     The peer may replace its fragment with a different fragment at any time.
@@ -353,7 +374,7 @@ def _copy_fragment(source: BlobPeer, census: Census, coder: Coder, number: int) 
 
 
 def _rebuild_fragment(
-    sources: Sequence[BlobPeer],
+    sources: Sequence[SlotSource],
     census: Census,
     coder: Coder,
     number: int,

@@ -25,6 +25,11 @@ HOLDERS_INCOMPLETE: Final = Hold(
 DEVICE_UNREADABLE: Final = Hold(
     HoldReason.DEVICE_BLOCKED, "a local device that may have some missing blobs cannot be read"
 )
+NO_FREE_DISK: Final = Hold(
+    HoldReason.DEVICE_BLOCKED,
+    "some fragments need another disk, because each working disk already has a fragment of the "
+    "same blob",
+)
 LOW_SPACE: Final = Hold(
     HoldReason.LOW_SPACE, "the remaining disk space of this node is kept for clients"
 )

@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
+from rucket.cluster.slots import node_of, slot_name
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.ports.replicas import BlobHead
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_ids
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import BlobPeer, ReplicaStore
 
 BLOBS_PER_CENSUS: Final = 200
-"""The number of blobs per request. Checking this many blobs takes about two seconds on a hard disk
+"""The number of files per request. Checking this many files takes about two seconds on a hard disk
 with a cold cache.
 """
 
@@ -37,8 +38,8 @@ class Census:
     """Records which nodes hold a blob's replicas or fragments.
 
     Attributes:
-        fragment_numbers: maps each node that holds a readable file to its fragment number, or to
-            `REPLICA`.
+        fragment_numbers: maps each slot that holds a readable file to its fragment number, or to
+            `REPLICA`. A slot usually has the name of its node (`rucket.cluster.slots`).
         unreachable: the nodes that were asked and did not respond.
         size_bytes: the size of one fragment or replica, or 0 if no node holds any.
     """
@@ -49,9 +50,18 @@ class Census:
     size_bytes: int = 0
 
     def count(self, without: Collection[str] = ()) -> int:
-        """Returns the number of replicas or distinct fragments, ignoring the nodes in `without`."""
-        held = [number for name, number in self.fragment_numbers.items() if name not in without]
+        """Returns the number of replicas or distinct fragments outside the given nodes or slots."""
+        held = [
+            number
+            for slot, number in self.fragment_numbers.items()
+            if not without or not (slot in without or node_of(slot) in without)
+        ]
         return len(held) if coding_of(self.blob_id) is None else len(set(held))
+
+    @property
+    def nodes(self) -> set[str]:
+        """The nodes that hold a readable file."""
+        return set(map(node_of, self.fragment_numbers))
 
     def add(self, other: Census) -> None:
         """Merges in the responses from additional nodes about the same blob."""
@@ -73,7 +83,7 @@ class Census:
         return self.spare_count < 0 and not self.unreachable
 
     def is_complete_on(self, names: Sequence[str]) -> bool:
-        """Returns whether each of the named nodes holds a replica or a distinct fragment."""
+        """Returns whether each of the named slots holds a replica or a distinct fragment."""
         return bool(names) and self.count(without=self.fragment_numbers.keys() - set(names)) == len(
             names
         )
@@ -109,11 +119,18 @@ def take_census(
     for census in found:
         if is_requested(members.local_name, census.blob_id):
             try:
-                _record(census, members.local_name, _local_head(local, census.blob_id))
+                for file_id in slot_ids(census.blob_id):
+                    slot = slot_name(members.local_name, file_id)
+                    _record(census, slot, _local_head(local, file_id))
             except DeviceError:
                 census.unreachable.add(members.local_name)
     for peer in members.peers:
-        requested = [each for each in found if is_requested(peer.name, each.blob_id)]
+        requested = [
+            (census, file_id)
+            for census in found
+            if is_requested(peer.name, census.blob_id)
+            for file_id in slot_ids(census.blob_id)
+        ]
         for start in range(0, len(requested), BLOBS_PER_CENSUS):
             _send_request(peer, requested[start : start + BLOBS_PER_CENSUS])
     return found
@@ -122,7 +139,8 @@ def take_census(
 def stored_fragment_number(local: ReplicaStore, blob_id: BlobId) -> int | None:
     """Returns the number of the fragment that this node holds, or `REPLICA` for a replica.
 
-    Returns None if this node has no readable file for the blob.
+    Returns None if this node has no readable file with that ID. For a blob with several slots, pass
+    the file ID of a slot.
 
     Raises:
         DeviceError: the process is out of file descriptors or memory, so the result is unknown.
@@ -134,19 +152,19 @@ def _local_head(local: ReplicaStore, blob_id: BlobId) -> BlobHead | None:
     return local.head_of(blob_id, 0 if coding_of(blob_id) is None else HEADER_SIZE_BYTES)
 
 
-def _send_request(peer: BlobPeer, censuses: Sequence[Census]) -> None:
-    coded = [each for each in censuses if coding_of(each.blob_id) is not None]
-    replicated = [each for each in censuses if coding_of(each.blob_id) is None]
+def _send_request(peer: BlobPeer, files: Sequence[tuple[Census, BlobId]]) -> None:
+    coded = [each for each in files if coding_of(each[1]) is not None]
+    replicated = [each for each in files if coding_of(each[1]) is None]
     try:
-        heads = peer.heads([each.blob_id for each in coded]) if coded else []
-        sizes = peer.sizes([each.blob_id for each in replicated]) if replicated else []
+        heads = peer.heads([file_id for _, file_id in coded]) if coded else []
+        sizes = peer.sizes([file_id for _, file_id in replicated]) if replicated else []
     except DeviceError:
-        for census in censuses:
+        for census, _ in files:
             census.unreachable.add(peer.name)
         return
     heads += [None if size_bytes is None else BlobHead(size_bytes, b"") for size_bytes in sizes]
-    for census, head in zip(coded + replicated, heads, strict=True):
-        _record(census, peer.name, head)
+    for (census, file_id), head in zip(coded + replicated, heads, strict=True):
+        _record(census, slot_name(peer.name, file_id), head)
 
 
 def _record(census: Census, name: str, head: BlobHead | None) -> None:

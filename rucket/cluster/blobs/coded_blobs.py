@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rucket.ports.blob_streams import TransferBudget
     from rucket.ports.blobs import BlobReader, Blobs
     from rucket.ports.disk import Buffer
-    from rucket.ports.replicas import BlobPeer, PendingRead
+    from rucket.ports.replicas import PendingRead, SlotSource
 
 _RUN_COUNT: Final = 2
 _LOCAL: Final = "(this node)"
@@ -69,7 +69,7 @@ class FragmentReader:
         coder: Coder,
         local: BlobReader | None,
         fragment_size_bytes: int,
-        peers: Iterable[BlobPeer],
+        peers: Iterable[SlotSource],
         budget: TransferBudget | None = None,
         *,
         is_sequential: bool = False,
@@ -174,7 +174,7 @@ def open_coded(
     blob_id: BlobId,
     coder: Coder,
     local: Blobs,
-    peers: Sequence[BlobPeer],
+    peers: Sequence[SlotSource],
     budget: TransferBudget | None = None,
 ) -> BlobReader:
     """Opens an erasure-coded blob. This call blocks.
@@ -196,7 +196,7 @@ def open_coded(
 
 
 def _find_on_peers(
-    blob_id: BlobId, coder: Coder, peers: Sequence[BlobPeer], local_error: Exception
+    blob_id: BlobId, coder: Coder, peers: Sequence[SlotSource], local_error: Exception
 ) -> tuple[int, int]:
     """Returns the size of a fragment and the size of the blob."""
     unresponsive: list[str] = []

@@ -29,8 +29,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.blobs.group_references import (
     REPLICATED,
     GroupScan,
-    fragment_count_of,
     group_holders,
+    shape_of,
 )
 from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of
@@ -103,7 +103,7 @@ class BlobComparison:
 
     Attributes:
         map: The placement that the scans use.
-        fragment_counts: The fragment counts of the erasure-coded blobs that have been seen in the
+        fragment_counts: The shapes of the erasure-coded blobs that have been seen in the
             index or the log. Any thread may read this attribute.
     """
 
@@ -128,13 +128,13 @@ class BlobComparison:
         return all(each.is_routine for each in self._sweeps.values())
 
     def record_reference(self, blob_id: BlobId) -> None:
-        """Records the fragment count of a blob that was added to the log after the last scan."""
+        """Records the shape of a blob that was added to the log after the last scan."""
         if blob_id[0] == BlobKind.CODED:
-            self.fragment_counts |= {fragment_count_of(blob_id)}
+            self.fragment_counts |= {shape_of(blob_id)}
 
     def record_irregular(self, blob_id: BlobId) -> None:
         """Records that this node's fragment of a blob could become a duplicate."""
-        self._irregular.add((group_of(blob_id), fragment_count_of(blob_id)))
+        self._irregular.add((group_of(blob_id), shape_of(blob_id)))
 
     def follow_placement(self) -> bool:
         """Schedules a scan for each placement change, and returns whether there was any change."""
@@ -207,7 +207,7 @@ class BlobComparison:
         stop: bytes | None = None,
     ) -> None:
         cached = lru_cache(maxsize=_SELECTIONS_MAX)(select)
-        # A full scan reads all erasure-coded references, to learn their fragment counts.
+        # A full scan reads all erasure-coded references, to learn their shapes.
         needs_counts = name in {_FULL, _URGENT}
         scan = GroupScan(
             self._index, cached, lambda: None if needs_counts else self.fragment_counts, stop
@@ -229,7 +229,9 @@ class BlobComparison:
 
         def is_urgent(group: int, fragment_count: int) -> bool:
             holders = group_holders(full_map, group, fragment_count)
-            return len(down.intersection(holders)) > 1 and self._is_holder(group, fragment_count)
+            return sum(each in down for each in holders) > 1 and self._is_holder(
+                group, fragment_count
+            )
 
         self._add(_URGENT, is_urgent, is_routine=True)
 
@@ -252,5 +254,7 @@ class BlobComparison:
             return True
         if fragment_count == REPLICATED or holders == previous_holders:
             return False
-        has_moved = holders.index(local) != previous_holders.index(local)
+        has_moved = [each == local for each in holders] != [
+            each == local for each in previous_holders
+        ]
         return has_moved or "" in holders or (group, fragment_count) in self._irregular

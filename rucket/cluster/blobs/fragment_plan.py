@@ -2,7 +2,8 @@
 
 Placement names the holders of an erasure-coded blob, but a holder may have any fragment number. A
 placement change therefore never makes two nodes exchange fragments: a holder keeps the fragment
-that it has, and only a new holder builds one.
+that it has, and only a new holder builds one. In this module, a holder is a slot
+(`rucket.cluster.slots`).
 
 Each node queries the holders and computes the plan on its own. Completing a fragment on one node
 does not change the fragment numbers assigned to other nodes, so nodes can repair the same blob at
@@ -12,6 +13,8 @@ different times.
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from rucket.cluster.slots import node_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -51,5 +54,5 @@ def fragments_to_build(holders: Sequence[str], census: Census) -> dict[str, int]
     plan = {holders[number]: number for number in free if holders[number] in builders}
     other_numbers = [number for number in free if number not in plan.values()]
     other_builders = [name for name in builders if name not in plan]
-    other_builders.sort(key=lambda name: name in census.unreachable)
+    other_builders.sort(key=lambda name: node_of(name) in census.unreachable)
     return plan | dict(zip(other_builders, other_numbers, strict=True))

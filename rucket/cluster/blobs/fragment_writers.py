@@ -1,25 +1,28 @@
-"""Writes erasure-coded blobs, with one fragment per node (`rucket.cluster.erasure`).
+"""Writes erasure-coded blobs (`rucket.cluster.erasure`).
 
 A write encodes one stripe at a time, and streams the pieces to each holder, possibly including this
 node. The write is acknowledged when the number of durable fragments exceeds the number needed for a
 read. Each node stores its fragment as an ordinary blob, under the ID of the whole blob.
+
+`SlotWriters` does the same for a blob of which a node may store several fragments.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
 from rucket import removal
-from rucket.cluster.blobs.write_quorum import WriteQuorum
-from rucket.model.errors import (
-    WriteQuorumError,
-)
+from rucket.cluster.blobs.write_quorum import SlotQuorum, WriteQuorum
+from rucket.cluster.slots import file_in, node_of
+from rucket.model.errors import DeviceError, StorageFullError, WriteQuorumError
 from rucket.ports.blobs import BlobWriter
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rucket.cluster.erasure import Coder
     from rucket.cluster.members import Members
@@ -37,6 +40,8 @@ A run consists of whole pages, so the holder stores it with a single direct writ
 
 RUN_SHARE: Final = 1 / 2
 """If more than this share of the memory budget is in use, each piece is sent separately."""
+
+_DEVICE_FAILURES: Final = (DeviceError, StorageFullError)
 
 
 class FragmentWriters(BlobWriter):
@@ -68,8 +73,7 @@ class FragmentWriters(BlobWriter):
         self._unsent: list[list[Buffer]] = [[] for _ in range(coder.profile.fragment_count)]
         self._unsent_bytes = 0  # For each fragment.
         self._remaining_bytes = size_bytes
-        self._local_number = -1
-        self._local_writer: BlobWriter | None = None
+        self._local_writers: dict[int, BlobWriter] = {}
         self._uploads: dict[int, ReplicaUpload] = {}
         self._needed_count = 0
         self._quorum: WriteQuorum
@@ -84,14 +88,14 @@ class FragmentWriters(BlobWriter):
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
         self._needed_count = needed_count
         if members.local_name in holders:
-            self._local_number = holders.index(members.local_name)
-            self._local_writer = self._local.create_replica(self._id, size_bytes)
+            number = holders.index(members.local_name)
+            self._local_writers[number] = self._local.create_replica(self._id, size_bytes)
         peers_by_number = {
             number: members.peers_named([name]) for number, name in enumerate(holders)
         }
         known_peers = {number: found[0] for number, found in peers_by_number.items() if found}
         names = [name for number, name in enumerate(holders) if number in known_peers]
-        if self._local_writer is not None:
+        if self._local_writers:
             names.append(members.local_name)
         quorum = self._quorum = WriteQuorum(self._threads, [self._id], members, names, needed_count)
         self._uploads = {
@@ -151,7 +155,7 @@ class FragmentWriters(BlobWriter):
     def _send(self, size_bytes: int) -> None:
         """Sends the next bytes of every fragment. They must end within the newest piece."""
         self._unsent_bytes -= size_bytes
-        local_run = b""
+        local_runs = {}
         for number, pieces in enumerate(self._unsent):
             self._unsent[number] = []
             if rest_bytes := self._unsent_bytes:
@@ -160,10 +164,17 @@ class FragmentWriters(BlobWriter):
                 self._unsent[number].append(newest[-rest_bytes:])
             if number in self._uploads:
                 self._uploads[number].write_parts(pieces)
-            elif number == self._local_number:
-                local_run = b"".join(pieces)
-        if self._local_writer is not None:
-            self._local_writer.write(local_run)
+            elif number in self._local_writers:
+                local_runs[number] = pieces
+        for number, pieces in local_runs.items():
+            self._write_local(number, b"".join(pieces))
+
+    def _write_local(self, number: int, run: bytes) -> None:
+        self._local_writers[number].write(run)
+
+    def _finish_local(self) -> None:
+        for writer in self._local_writers.values():
+            writer.finish()
 
     @override
     def finish(self) -> BlobId:
@@ -174,8 +185,7 @@ class FragmentWriters(BlobWriter):
             self._send(self._unsent_bytes)
         for upload in self._uploads.values():
             upload.finish()
-        if self._local_writer is not None:
-            self._local_writer.finish()
+        self._finish_local()
         if not self._quorum.wait():
             self._quorum.abort()
             removal.remove_unpublished(self._local, [self._id])
@@ -192,5 +202,82 @@ class FragmentWriters(BlobWriter):
         for upload in self._uploads.values():
             upload.abort()
         self._quorum.abort()
-        if self._local_writer is not None:
-            self._local_writer.abort()
+        for writer in self._local_writers.values():
+            writer.abort()
+
+
+class SlotWriters(FragmentWriters):
+    """Writes a blob with several slots per node. A local disk may fail like any other holder."""
+
+    _quorum: SlotQuorum
+    _slots: Sequence[str]
+
+    @override
+    def start(
+        self,
+        members: Members,
+        holders: Sequence[str],
+        needed_count: int,
+        *,
+        survives_node: bool = True,
+    ) -> SlotWriters:
+        """Starts the write. The position of a slot in `holders` is its fragment number.
+
+        Args:
+            survives_node: Whether the write must survive the loss of any node (`SlotQuorum`).
+        """
+        size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
+        self._needed_count, self._slots = needed_count, holders
+        peers = {
+            number: peer
+            for number, slot in enumerate(holders)
+            for peer in members.peers_named([node_of(slot)])
+        }
+        for number, slot in enumerate(holders):
+            if node_of(slot) == members.local_name:
+                with suppress(*_DEVICE_FAILURES):
+                    file_id = file_in(slot, self._id)
+                    self._local_writers[number] = self._local.create_replica(file_id, size_bytes)
+        slots = [holders[number] for number in (*peers, *self._local_writers)]
+        data_count = self._coder.profile.data_count if survives_node else 0
+        quorum = SlotQuorum(self._threads, self._id, members, slots, needed_count, data_count)
+        self._quorum = quorum
+        if quorum.is_impossible:
+            self.abort()
+            raise WriteQuorumError(needed_count, self._coder.profile.fragment_count)
+        for number, peer in peers.items():
+            file_id, slot = file_in(holders[number], self._id), holders[number]
+            on_done, may_skip = quorum.callback_for(peer, slot), quorum.may_skip(peer)
+            self._uploads[number] = peer.send(file_id, size_bytes, on_done, may_skip)
+        return self
+
+    @override
+    def _write_local(self, number: int, run: bytes) -> None:
+        try:
+            super()._write_local(number, run)
+        except _DEVICE_FAILURES:
+            self._local_writers.pop(number).abort()
+            self._quorum.record_local(self._slots[number], is_stored=False)
+
+    @override
+    def _finish_local(self) -> None:
+        """Syncs the local disks at the same time, because each sync of a hard disk needs seeks."""
+        numbers = list(self._local_writers)
+        signals = [self._threads.signal() for _ in numbers[1:]]
+        for number, signal in zip(numbers[1:], signals, strict=True):
+            self._threads.start(partial(self._finish_slot, number, signal.set), "sync-fragment")
+        for number in numbers[:1]:
+            self._finish_slot(number, lambda: None)
+        for signal in signals:
+            signal.wait()
+
+    def _finish_slot(self, number: int, on_done: Callable[[], None]) -> None:
+        writer, is_stored = self._local_writers[number], False
+        try:
+            with suppress(*_DEVICE_FAILURES):
+                writer.finish()
+                is_stored = True
+            writer.abort()  # This does nothing to a finished blob.
+        finally:
+            self._quorum.record_local(self._slots[number], is_stored=is_stored)
+            on_done()

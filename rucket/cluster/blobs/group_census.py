@@ -6,7 +6,7 @@ A node confirms a group only if its own index references the same blobs, it has 
 them, and all of them have the same fragment number. A confirmation is therefore as reliable as a
 separate check of each blob. Nothing is cached, so the check detects replicas that have been lost or
 damaged since an earlier confirmation. A node that does not confirm a group is asked about each
-blob.
+blob. A confirmation has only one fragment number, so it does not cover blobs with several slots.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from typing_extensions import override
 
 from rucket.cluster.blobs.census import stored_fragment_number, take_census
 from rucket.cluster.blobs.group_references import (
-    fragment_count_of,
     group_holders,
     references_in_group,
+    shape_of,
 )
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
@@ -29,6 +29,7 @@ from rucket.model.group_messages import GroupDigest, digest_of
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.groups import LocalGroups
 from rucket.ports.index import read_ahead
+from rucket.store.blobs.blob_ids import slot_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -50,7 +51,7 @@ if the digest's ID range contains many unrelated references.
 """
 
 _Key = tuple[int, int]
-"""A placement group and a fragment count."""
+"""A placement group and a shape."""
 
 
 def census_of_holders(
@@ -70,7 +71,7 @@ def census_of_holders(
         is_requested: Returns whether to ask a given holder.
     """
     assert len(blob_ids) <= IDS_PER_REQUEST_MAX, "the digests must fit in one request"
-    keys = {each: (group_of(each), fragment_count_of(each)) for each in blob_ids}
+    keys = {each: (group_of(each), shape_of(each)) for each in blob_ids}
     by_key: dict[_Key, list[BlobId]] = {}
     for blob_id in sorted(keys):
         by_key.setdefault(keys[blob_id], []).append(blob_id)
@@ -87,7 +88,9 @@ def census_of_holders(
             digest_of(group_blob_ids),
         )
         for key, group_blob_ids in by_key.items()
-        if len(group_blob_ids) >= DIGEST_BLOBS_MIN and members.cluster_version >= GROUPS_VERSION
+        if len(group_blob_ids) >= DIGEST_BLOBS_MIN
+        and members.cluster_version >= GROUPS_VERSION
+        and slot_count_of(group_blob_ids[0]) == 1
     ]
     for peer in members.peers:
         requested = [each for each in digests if peer.name in unconfirmed[each[:2]]]
@@ -131,6 +134,6 @@ class GroupDigestVerifier(LocalGroups):
 def _blobs_of(snapshot: Snapshot, digest: GroupDigest) -> list[BlobId]:
     rows_max = _ROWS_PER_BLOB_MAX * digest.blob_count
     found = references_in_group(snapshot, digest.group, digest.first, digest.last, rows_max)
-    blob_ids = [each for each in found or () if fragment_count_of(each) == digest.fragment_count]
+    blob_ids = [each for each in found or () if shape_of(each) == digest.fragment_count]
     is_same = len(blob_ids) == digest.blob_count and digest_of(blob_ids) == digest.digest
     return blob_ids if is_same else []

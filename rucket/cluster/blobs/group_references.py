@@ -4,18 +4,18 @@ A blob's group is the low 12 bits of the first four bytes of its ID. All IDs wit
 four bytes form a *slice*, which is a contiguous range of the reference table and belongs to a
 single group. A group has 16 slices for each combination of blob kind and device.
 
-Blobs of the same group have the same holders if they have the same *fragment count*, which is 0 for
-a replicated blob.
+Blobs of the same group have the same holders if they have the same *shape*. The shape is 0 for a
+replicated blob, and the fragment count for a blob with one fragment per node.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.placement import GROUP_COUNT, group_of
+from rucket.cluster.placement import GROUP_COUNT, group_of, shape
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.index import KeyGrouping, Table, read_ahead
-from rucket.store.blobs.blob_ids import BlobKind, coding_of
+from rucket.store.blobs.blob_ids import BlobKind, coding_of, slot_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -52,8 +52,13 @@ def fragment_count_of(blob_id: bytes) -> int:
     return REPLICATED if coding is None else sum(coding)
 
 
+def shape_of(blob_id: bytes) -> int:
+    """Returns the `rucket.cluster.placement.shape` of a blob, or `REPLICATED`."""
+    return shape(fragment_count_of(blob_id), slot_count_of(blob_id))
+
+
 def group_holders(cluster_map: ClusterMap, group: int, fragment_count: int) -> Sequence[str]:
-    """Returns the nodes that should hold a blob, given its placement group and fragment count."""
+    """Returns the nodes that should hold a blob, given its placement group and its shape."""
     if fragment_count == REPLICATED:
         return cluster_map.holders_in(group)
     return cluster_map.fragment_holders_in(group, fragment_count)
@@ -92,16 +97,16 @@ class GroupScan:
     """Reads the references of the wanted groups in ID order, a page at a time. Not thread-safe.
 
     Args:
-        is_wanted: Returns whether to read the blobs with a given group and fragment count. The
+        is_wanted: Returns whether to read the blobs with a given group and shape. The
             selection may change between pages.
-        fragment_counts: Returns the fragment counts used by erasure-coded blobs. If it returns
+        fragment_counts: Returns the shapes used by erasure-coded blobs. If it returns
             None, the references to all erasure-coded blobs are read.
         stop: The scan ends once it has passed this position.
 
     Attributes:
         position: All wanted references below this key have been returned.
         is_complete: Whether the last page has been returned.
-        seen_counts: The fragment counts of the erasure-coded blobs seen so far.
+        seen_counts: The shapes of the erasure-coded blobs seen so far.
     """
 
     def __init__(
@@ -139,7 +144,7 @@ class GroupScan:
         for key in keys:
             fragment_count = REPLICATED
             if key[0] == BlobKind.CODED:
-                fragment_count = fragment_count_of(key)
+                fragment_count = shape_of(key)
                 self.seen_counts.add(fragment_count)
             if self._is_wanted(group_of(key), fragment_count):
                 page.append(BlobId(key))

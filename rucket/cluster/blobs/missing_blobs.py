@@ -34,6 +34,8 @@ class WantedBlob:
         survey: The latest census of this blob or of a neighbor in its segment. It may be old, so it
             determines only the order of repairs and the estimate of the remaining bytes.
         reported_s: When the blob was last reported as possibly unrecoverable.
+        file_count: The number of this node's slots that need a file.
+        blocked_until_s: When to look again for a disk that can store a missing fragment.
     """
 
     blob_id: BlobId
@@ -44,6 +46,8 @@ class WantedBlob:
     has_failed: bool = False
     survey: Census | None = None
     reported_s: float = float("-inf")
+    file_count: int = 1
+    blocked_until_s: float = float("-inf")
 
 
 class MissingBlobs(dict["BlobId", WantedBlob]):
@@ -81,7 +85,8 @@ class MissingBlobs(dict["BlobId", WantedBlob]):
             if (survey := self[first].survey) is not None:
                 count = survey.count(without=down)
             else:
-                count = len({*holders_of(members.map, first)} - down - {"", members.local_name})
+                absent = {"", members.local_name, *down}
+                count = sum(each not in absent for each in holders_of(members.map, first))
             levels.setdefault(count - required_count(first), []).extend((first, *others))
         return dict(sorted(levels.items()))
 
@@ -90,9 +95,9 @@ class MissingBlobs(dict["BlobId", WantedBlob]):
         total_bytes = 0
         for blob_id, wanted in self.items():
             if wanted.survey is not None:
-                total_bytes += wanted.size_bytes or wanted.survey.size_bytes
+                total_bytes += (wanted.size_bytes or wanted.survey.size_bytes) * wanted.file_count
             elif wanted.size_bytes:
-                total_bytes += wanted.size_bytes // required_count(blob_id)
+                total_bytes += wanted.size_bytes // required_count(blob_id) * wanted.file_count
             else:
                 return None
         return total_bytes

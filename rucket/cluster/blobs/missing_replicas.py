@@ -16,7 +16,7 @@ from functools import cache
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.group_references import GroupScan, group_holders
+from rucket.cluster.blobs.group_references import GroupScan, group_holders, shape_of
 from rucket.cluster.members import holders_of
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
@@ -144,10 +144,13 @@ class MissingReplicaCounter:
             page = scan.next_page()
             by_layout: dict[object, list[BlobId]] = {}
             for blob_id in page:
-                by_layout.setdefault((group_of(blob_id), coding_of(blob_id)), []).append(blob_id)
+                by_layout.setdefault(
+                    (group_of(blob_id), coding_of(blob_id), shape_of(blob_id)), []
+                ).append(blob_id)
             for blob_ids in by_layout.values():
                 absent, is_reported_locally = self._absent_holders(blob_ids[0], down_nodes)
-                missing.update(dict.fromkeys(absent, len(blob_ids)))
+                for name in absent:
+                    missing[name] += len(blob_ids)
                 degraded_count += len(blob_ids) * (
                     bool(absent) if reports_all else is_reported_locally
                 )

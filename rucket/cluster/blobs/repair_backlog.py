@@ -13,8 +13,9 @@ from rucket.cluster.blobs.fragment_plan import fragment_keepers, fragments_to_bu
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.packed_census import packed_blobs_on
 from rucket.cluster.erasure import Profile
-from rucket.cluster.members import holders_of
+from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.placement import GROUP_COUNT, placement_nodes
+from rucket.cluster.slots import node_of
 from rucket.model.errors import DeviceError
 from rucket.model.health import Health
 from rucket.ports.cluster import (
@@ -133,7 +134,7 @@ class ClusterRepairBacklog(RepairBacklog):
                 target_count=required + full_spare_count(census.blob_id, replica_count),
                 present_count=census.count(),
                 remaining_count=census.count(without=excluded),
-                is_affected=not unreachable.union(census.fragment_numbers).isdisjoint(excluded),
+                is_affected=not unreachable.union(census.nodes).isdisjoint(excluded),
                 unreachable=tuple(sorted(unreachable)),
             )
             for census in censuses
@@ -190,7 +191,7 @@ def locate_blobs(
 
 def _locate(members: Members, census: Census) -> LocatedBlob:
     blob_id = census.blob_id
-    coding, names = coding_of(blob_id), holders_of(members.map, blob_id)
+    coding, names = coding_of(blob_id), slots_of(members.map, blob_id)
     holders = (
         _replica_holders(names, census) if coding is None else _fragment_holders(names, census)
     )
@@ -200,6 +201,7 @@ def _locate(members: Members, census: Census) -> LocatedBlob:
         for name, number in census.fragment_numbers.items()
         if name not in present
     ]
+    holders = [msgspec.structs.replace(each, node=node_of(each.node)) for each in holders]
     layout = "copies" if coding is None else str(Profile(*coding))
     return LocatedBlob(blob_id.hex(), layout, tuple(holders))
 
@@ -231,4 +233,4 @@ def _fragment_holders(names: Sequence[str], census: Census) -> list[Holder]:
 
 
 def _absent_state(name: str, census: Census) -> HolderState:
-    return HolderState.UNREACHABLE if name in census.unreachable else HolderState.MISSING
+    return HolderState.UNREACHABLE if node_of(name) in census.unreachable else HolderState.MISSING

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.blobs.census import stored_fragment_number, take_census
 from rucket.cluster.blobs.group_references import GroupScan, group_holders
 from rucket.cluster.members import holders_of
+from rucket.cluster.slots import file_in
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator
@@ -91,19 +92,29 @@ class UnlistedBytes:
     def _is_holder(self, group: int, fragment_count: int) -> bool:
         return self._members.local_name in group_holders(self._members.map, group, fragment_count)
 
+    def _missing_count(self, blob_id: BlobId) -> int:
+        file_ids = [file_in(slot, blob_id) for slot in self._members.assigned_slots(blob_id)]
+        return sum(stored_fragment_number(self._local, each) is None for each in file_ids)
+
     def _check_sample(self) -> None:
         kind, sample = next(iter(self._samples.items()))
+        missing_counts = {
+            each: self._missing_count(each)
+            for each in itertools.islice(sample.blob_ids, _CHECKS_PER_STEP)
+            if each not in self._listed
+        }
         holders = {
             each: holders_of(self._members.map, each)
-            for each in itertools.islice(sample.blob_ids, _CHECKS_PER_STEP)
-            if each not in self._listed and stored_fragment_number(self._local, each) is None
+            for each, count in missing_counts.items()
+            if count
         }
         censuses = take_census(
             self._local, self._members, list(holders), lambda name, each: name in holders[each]
         )
         moved = [each.blob_id for each in censuses if not each.size_bytes]
         for census in censuses + take_census(self._local, self._members, moved):
-            self._represented_bytes[census.blob_id] = census.size_bytes * sample.stride
+            size_bytes = census.size_bytes * missing_counts[census.blob_id]
+            self._represented_bytes[census.blob_id] = size_bytes * sample.stride
         del sample.blob_ids[:_CHECKS_PER_STEP]
         if not sample.blob_ids:
             del self._samples[kind]

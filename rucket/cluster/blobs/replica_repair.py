@@ -56,9 +56,10 @@ from rucket.cluster.blobs.lost_blobs import LostBlobs
 from rucket.cluster.blobs.missing_blobs import MissingBlobs, WantedBlob
 from rucket.cluster.blobs.repair_estimate import RecentRate, UnlistedBytes
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
-from rucket.cluster.members import holders_of
+from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.placement import group_of
-from rucket.model.errors import CorruptionError, LogPositionLostError
+from rucket.cluster.slots import file_in, node_of, slots_on
+from rucket.model.errors import CorruptionError, LogPositionLostError, NoFreeDiskError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BlobId
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
@@ -73,13 +74,14 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.rows import applied_number, referenced_among
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import blob_of, coding_of, slot_ids
 from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 
     from rucket.cluster.members import Members
+    from rucket.cluster.placement import ClusterMap
     from rucket.model.holds import Hold
     from rucket.model.records import Extent
     from rucket.observe.repair_metrics import RepairMetrics
@@ -115,6 +117,9 @@ the blob may have been deleted by a command that this node has not applied yet.
 
 REPLACEMENT_RETRY_S: Final = 30.0
 """The pause after a failed replacement of a damaged file, whose sources may be damaged too."""
+
+BLOCKED_RETRY_S: Final = 30.0
+"""The pause before repair looks again for a disk for a fragment, unless the devices change."""
 
 MISSING_MAX: Final = 10_000
 PENDING_MAX: Final = 100_000
@@ -157,6 +162,15 @@ class RepairPorts:
     on_replaced: Callable[[BlobId], None] = lambda _: None
     on_unrecoverable: Callable[[BlobId], None] = lambda _: None
     available_bytes: Callable[[], float] = lambda: math.inf
+
+
+@dataclass(slots=True)
+class _Outcome:
+    """The result of a blob's transfer, which may have filled only some of this node's slots."""
+
+    stored: list[BlobId] = field(default_factory=list)
+    has_failed: bool = False
+    lacks_disk: bool = False
 
 
 class ReplicaRepairer:
@@ -221,7 +235,7 @@ class ReplicaRepairer:
         """
         if len(self._suspected) < PENDING_MAX:
             due_s = self._ports.clock.monotonic_s() + IN_FLIGHT_GRACE_MS / 1000
-            self._suspected.append(WantedBlob(blob_id, due_s=due_s))
+            self._suspected.append(WantedBlob(blob_of(blob_id), due_s=due_s))
 
     def holds(self) -> Sequence[Hold]:
         """Returns the reasons why the last pass left blobs missing. Thread-safe."""
@@ -229,7 +243,7 @@ class ReplicaRepairer:
         return [each for each in self._holds if each != blob_holds.PAUSED or not is_enabled]
 
     def fragment_counts(self) -> frozenset[int]:
-        """Returns the fragment counts of the known erasure-coded blobs. Thread-safe."""
+        """Returns the shapes of the known erasure-coded blobs. Thread-safe."""
         return self._comparison.fragment_counts
 
     @property
@@ -289,10 +303,10 @@ class ReplicaRepairer:
         self._follow_changes(is_current=is_current)
         is_at_end, unreported_bytes = yield from self._follow_log()
         while self._reported_damaged:
-            self._damaged.add(blob_id := self._reported_damaged.popleft())
-            self._missing.setdefault(blob_id, WantedBlob(blob_id))
+            self._damaged.add(file_id := self._reported_damaged.popleft())
+            self._removed.append(file_id)
         while self._removed:
-            blob_id = self._removed.popleft()
+            blob_id = blob_of(self._removed.popleft())
             self._missing.setdefault(blob_id, WantedBlob(blob_id))
         yield from self._inspect_due(self._pending)
         yield from self._inspect_due(self._suspected)
@@ -324,6 +338,8 @@ class ReplicaRepairer:
             self._needs_comparison = has_changed = True
         if has_changed:
             self._unlisted = None
+            for wanted in self._missing.values():
+                wanted.blocked_until_s = float("-inf")
             # The fragments are verified once more later, when all nodes know the change.
             self._is_inconclusive, self._verified_s = True, self._ports.clock.monotonic_s()
             self._report_missing()
@@ -470,40 +486,53 @@ class ReplicaRepairer:
             # replace it.
             is_known = not wanted.sequence_number and wanted.blob_id in self._missing
             if not is_known and self._ports.members.should_hold_blob(wanted.blob_id):
-                self._inspect(wanted, self._stored_number(wanted.blob_id))
+                self._inspect(wanted, self._stored_numbers(wanted.blob_id))
             queue.popleft()
             yield _CHECK_COST_BYTES
 
-    def _stored_number(self, blob_id: BlobId) -> int | None:
-        return stored_fragment_number(self._ports.local, blob_id)
+    def _stored_numbers(self, blob_id: BlobId) -> dict[str, int | None]:
+        """Returns the fragment number in each slot that placement assigns to this node."""
+        local, members = self._ports.local, self._ports.members
+        if coding_of(blob_id) is None:
+            return {members.local_name: stored_fragment_number(local, blob_id)}
+        return {
+            slot: stored_fragment_number(local, file_in(slot, blob_id))
+            for slot in members.assigned_slots(blob_id)
+        }
 
-    def _inspect(self, wanted: WantedBlob, number: int | None) -> None:
-        """Records a blob as missing if this node has no fragment number for it.
+    def _is_damaged(self, blob_id: BlobId) -> bool:
+        return bool(self._damaged) and not self._damaged.isdisjoint(slot_ids(blob_id))
 
-        If the local fragment may be a duplicate, it is queued for a check against the other
-        holders.
+    def _inspect(self, wanted: WantedBlob, numbers: Mapping[str, int | None]) -> None:
+        """Records a blob as missing if one of this node's slots has no fragment number.
+
+        If a local fragment may be a duplicate, it is queued for a check against the other holders.
         """
         blob_id = wanted.blob_id
         if self._unlisted is not None:
             self._unlisted.exclude(blob_id)
-        if number is None or blob_id in self._damaged:
+        stored = {slot: number for slot, number in numbers.items() if number is not None}
+        if len(stored) < len(numbers) or self._is_damaged(blob_id):
+            wanted.file_count = len(numbers) - len(stored) or 1
             self._missing[blob_id] = wanted
-        elif number != REPLICA and self._needs_census(blob_id, number):
+        elif self._needs_census(blob_id, stored):
             self._comparison.record_irregular(blob_id)
             self._unverified.append(blob_id)
             if len(self._unverified) >= BLOBS_PER_CENSUS:
                 self._verify_fragments()
 
-    def _needs_census(self, blob_id: BlobId, number: int) -> bool:
-        """Returns whether this node's fragment must be checked against the other holders.
+    def _needs_census(self, blob_id: BlobId, numbers: Mapping[str, int]) -> bool:
+        """Returns whether the fragments in some slots must be checked against the other holders.
 
-        A check is needed if the fragment may be a duplicate, or if the blob has too few holders to
-        be readable. A fragment whose number equals this node's position among the holders is never
+        A check is needed if a fragment may be a duplicate, or if the blob has too few holders to be
+        readable. A fragment whose number equals its slot's position among the holders is never
         treated as the duplicate.
         """
-        holders = holders_of(self._ports.members.map, blob_id)
+        if REPLICA in numbers.values():
+            return False
+        holders = slots_of(self._ports.members.map, blob_id)
         is_too_few = sum(map(bool, holders)) < required_count(blob_id)
-        return holders[number] != self._ports.members.local_name or is_too_few
+        return is_too_few or any(holders[number] != slot for slot, number in numbers.items())
 
     def _verify_fragments(self) -> None:
         """Checks the queued fragments against the other holders.
@@ -514,15 +543,18 @@ class ReplicaRepairer:
         for census in census_of_holders(self._ports.local, members, members.map, blob_ids):
             if census.unreachable - self._unreachable:
                 self._is_inconclusive = True
-            if self._number_to_build(census) is not None or census.is_lost:
+            if self._numbers_to_build(census) or census.is_lost:
                 self._missing.setdefault(census.blob_id, WantedBlob(census.blob_id))
 
-    def _number_to_build(self, census: Census) -> int | None:
-        members = self._ports.members
-        if census.blob_id in self._damaged and members.local_name in census.fragment_numbers:
-            return census.fragment_numbers[members.local_name]
-        holders = holders_of(members.map, census.blob_id)
-        return fragments_to_build(holders, census).get(members.local_name)
+    def _numbers_to_build(self, census: Census) -> dict[str, int]:
+        """Returns the fragment number for each of this node's slots that needs a new file."""
+        members, blob_id = self._ports.members, census.blob_id
+        plan = fragments_to_build(slots_of(members.map, blob_id), census)
+        numbers = {slot: plan[slot] for slot in plan if node_of(slot) == members.local_name}
+        for slot in slots_on(members.local_name, blob_id):
+            if file_in(slot, blob_id) in self._damaged and slot in census.fragment_numbers:
+                numbers[slot] = census.fragment_numbers[slot]
+        return numbers
 
     # --- Blobs referenced by the index
 
@@ -559,14 +591,14 @@ class ReplicaRepairer:
         if self._is_queue_shared and coding_of(blob_id) is not None:
             self._unopened.append(blob_id)
         else:
-            self._inspect(WantedBlob(blob_id), self._stored_number(blob_id))
+            self._inspect(WantedBlob(blob_id), self._stored_numbers(blob_id))
 
     def _inspect_unopened(self) -> Iterator[int]:
         """Opens fragments concurrently, because the seeks of intact disks would delay a rebuild."""
-        numbers = yield from self._map(self._stored_number, self._unopened)
-        for blob_id, number in zip(self._unopened, numbers, strict=True):
+        found = yield from self._map(self._stored_numbers, self._unopened)
+        for blob_id, numbers in zip(self._unopened, found, strict=True):
             if blob_id not in self._missing:
-                self._inspect(WantedBlob(blob_id), number)
+                self._inspect(WantedBlob(blob_id), numbers)
         self._unopened.clear()
 
     # --- Fetching
@@ -580,7 +612,14 @@ class ReplicaRepairer:
         missing_count = len(self._missing)
         if missing_count > BLOBS_PER_CENSUS:
             yield from self._survey()
-        self._untried = dict.fromkeys(self._missing)
+        now_s = self._ports.clock.monotonic_s()
+        self._untried = {
+            blob_id: None
+            for blob_id, each in self._missing.items()
+            if each.blocked_until_s <= now_s
+        }
+        if len(self._untried) < missing_count:
+            self._pass_holds[blob_holds.NO_FREE_DISK] = None
         while self._untried:
             yield from self._fetch_untried()
             if self._needs_new_pass():
@@ -701,7 +740,7 @@ class ReplicaRepairer:
         available_bytes = self._ports.available_bytes() if censuses else 0
         allowed = []
         for census in sorted(censuses, key=lambda each: each.spare_count):
-            is_exempt = census.spare_count == 0 or census.blob_id in self._damaged
+            is_exempt = census.spare_count == 0 or self._is_damaged(census.blob_id)
             if is_exempt or census.size_bytes <= available_bytes:
                 available_bytes -= census.size_bytes
                 allowed.append(census)
@@ -763,9 +802,9 @@ class ReplicaRepairer:
             return True
         if not members.is_rebalancing_enabled:
             return False
-        # If each other holder has a distinct fragment, only one number is left to build.
+        # If each other holder has a distinct fragment, only this node's numbers are left to build.
         other_holders = [
-            name for name in holders_of(members.map, blob_id) if name != members.local_name
+            slot for slot in slots_of(members.map, blob_id) if node_of(slot) != members.local_name
         ]
         return coding_of(blob_id) is None or census.is_complete_on(other_holders)
 
@@ -781,12 +820,12 @@ class ReplicaRepairer:
             return False
         if not is_wanted or self._is_stored_locally(census):
             del self._missing[blob_id]
-            self._damaged.discard(blob_id)
+            self._damaged.difference_update(slot_ids(blob_id))
             return False
         wanted = self._missing[blob_id]
         wanted.missing_since_s = None
         is_postponed = wanted.has_failed and self._ports.clock.monotonic_s() < wanted.due_s
-        if is_postponed and blob_id in self._damaged:
+        if is_postponed and self._is_damaged(blob_id):
             self._pass_holds[blob_holds.REPLACEMENT_FAILED] = None
             return False
         is_degraded = census.spare_count < full_spare_count(
@@ -795,7 +834,7 @@ class ReplicaRepairer:
         if members.local_name in census.unreachable:
             self._pass_holds[blob_holds.DEVICE_UNREADABLE] = None
             return False
-        if not (members.is_rebalancing_enabled or is_degraded or blob_id in self._damaged):
+        if not (members.is_rebalancing_enabled or is_degraded or self._is_damaged(blob_id)):
             self._pass_holds[blob_holds.PAUSED] = None
             return False
         return True
@@ -804,7 +843,7 @@ class ReplicaRepairer:
         if coding_of(census.blob_id) is None:
             is_stored = self._ports.members.local_name in census.fragment_numbers
             return is_stored and census.blob_id not in self._damaged
-        return self._number_to_build(census) is None
+        return not self._numbers_to_build(census)
 
     def _record_unreadable(self, census: Census) -> None:
         wanted, now_s = self._missing[census.blob_id], self._ports.clock.monotonic_s()
@@ -838,23 +877,21 @@ class ReplicaRepairer:
 
     def _transfer(self, censuses: Sequence[Census]) -> Iterator[int]:
         """Copies or rebuilds blobs through the queue, until their order is outdated."""
-        outcomes: deque[tuple[Census, bool]] = deque()
+        outcomes: deque[tuple[Census, _Outcome]] = deque()
 
         def transfer(census: Census) -> Iterator[int]:
-            is_replica = coding_of(census.blob_id) is None
-            fetch = self._fetcher.fetch_replica if is_replica else self._build_fragment
-            outcomes.append((census, (yield from fetch(census))))
+            if coding_of(census.blob_id) is not None:
+                outcomes.append((census, (yield from self._build_fragments(census))))
+            elif (yield from self._fetcher.fetch_replica(census)):
+                outcomes.append((census, _Outcome([census.blob_id])))
+            else:
+                outcomes.append((census, _Outcome(has_failed=True)))
 
         unreachable = self._unreachable
         for cost_bytes in self._run_queued(map(transfer, censuses)):
             yield cost_bytes
             while outcomes:
-                census, is_stored = outcomes.popleft()
-                if is_stored:
-                    self._record_stored(census.blob_id, census.size_bytes)
-                else:
-                    self._record_failure(self._missing[census.blob_id])
-                    self._record_tried(census.blob_id)
+                self._record_outcome(*outcomes.popleft())
             if self._is_outdated(unreachable):
                 self.queue.cancel_waiting()
             if self._unreachable != unreachable:
@@ -862,19 +899,52 @@ class ReplicaRepairer:
                 self._rank_untried()
             self._report_if_due()
 
-    def _build_fragment(self, census: Census) -> Generator[int, None, bool]:
+    def _record_outcome(self, census: Census, outcome: _Outcome) -> None:
+        wanted = self._missing[census.blob_id]
+        for file_id in outcome.stored:
+            self._record_file(file_id, census.size_bytes)
+        wanted.file_count = max(1, wanted.file_count - len(outcome.stored))
+        self._record_tried(census.blob_id)
+        if outcome.has_failed:
+            self._record_failure(wanted)
+        elif outcome.lacks_disk:
+            wanted.blocked_until_s = self._ports.clock.monotonic_s() + BLOCKED_RETRY_S
+            self._pass_holds[blob_holds.NO_FREE_DISK] = None
+        else:
+            del self._missing[census.blob_id]
+
+    def _build_fragments(self, census: Census) -> Generator[int, None, _Outcome]:
+        """Fills this node's slots. Several threads may build fragments of different blobs."""
+        cluster_map, numbers = self._ports.members.map, self._numbers_to_build(census)
+        outcome = _Outcome(has_failed=not numbers)
+        held = set(census.fragment_numbers.values())
+        # If there are too few disks, the fragments that add redundancy come first.
+        for slot in sorted(numbers, key=lambda each: (numbers[each] in held, each)):
+            file_id = file_in(slot, census.blob_id)
+            try:
+                if not self._ports.local.has_disk_for(file_id):
+                    outcome.lacks_disk = True
+                elif (yield from self._build_fragment(census, cluster_map, slot, numbers[slot])):
+                    outcome.stored.append(file_id)
+                else:
+                    outcome.has_failed = True
+                    break
+            except NoFreeDiskError:
+                outcome.lacks_disk = True
+        return outcome
+
+    def _build_fragment(
+        self, census: Census, cluster_map: ClusterMap, slot: str, number: int
+    ) -> Generator[int, None, bool]:
         """Builds a fragment that no other holder has.
 
-        If this node's old fragment also exists elsewhere, the local copy is deleted only after the
-        new fragment is complete. Several threads may build fragments of different blobs.
+        If the slot's old fragment also exists elsewhere, the local copy is deleted only after the
+        new fragment is complete.
         """
         members, blob_id = self._ports.members, census.blob_id
-        cluster_map, number = members.map, self._number_to_build(census)
-        is_held = members.local_name in census.fragment_numbers
-        has_duplicate = is_held and blob_id not in self._damaged
+        file_id = file_in(slot, blob_id)
+        has_duplicate = slot in census.fragment_numbers and file_id not in self._damaged
         with self._ports.lock:
-            if number is None:
-                return False
             if has_duplicate and not self._removal.is_settled():
                 self._pass_holds[blob_holds.unsettled(is_current=self._was_current)] = None
                 return False
@@ -882,23 +952,26 @@ class ReplicaRepairer:
         def may_store() -> bool:
             if members.map is not cluster_map:
                 return False
-            return not has_duplicate or self._removal.remove_duplicate(blob_id)
+            return not has_duplicate or self._removal.remove_duplicate(file_id)
 
-        is_stored = yield from self._fetcher.build_fragment(census, number, may_store)
-        if is_stored and self._needs_census(blob_id, number):
+        is_stored = yield from self._fetcher.build_fragment(census, number, may_store, file_id)
+        if is_stored and self._needs_census(blob_id, {slot: number}):
             # A holder with another view of the cluster may be building the same number.
             self._comparison.record_irregular(blob_id)
             self._is_inconclusive = True
         return is_stored
 
     def _record_stored(self, blob_id: BlobId, size_bytes: int) -> None:
-        self._ports.observer.fetched(size_bytes)
-        self.repaired_bytes += size_bytes
+        self._record_file(blob_id, size_bytes)
         del self._missing[blob_id]
         self._record_tried(blob_id)
-        if blob_id in self._damaged:
-            self._damaged.remove(blob_id)
-            self._ports.on_replaced(blob_id)
+
+    def _record_file(self, file_id: BlobId, size_bytes: int) -> None:
+        self._ports.observer.fetched(size_bytes)
+        self.repaired_bytes += size_bytes
+        if file_id in self._damaged:
+            self._damaged.remove(file_id)
+            self._ports.on_replaced(file_id)
 
     def _record_tried(self, blob_id: BlobId) -> None:
         self._untried.pop(blob_id, None)

@@ -20,6 +20,7 @@ only on other nodes.
 from __future__ import annotations
 
 import enum
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +28,7 @@ from typing_extensions import override
 
 from rucket import removal
 from rucket.cluster.blobs.coded_blobs import open_coded
-from rucket.cluster.blobs.fragment_writers import FragmentWriters
+from rucket.cluster.blobs.fragment_writers import FragmentWriters, SlotWriters
 from rucket.cluster.blobs.replica_readers import (
     FAILOVER_ERRORS,
     ReplicatedReader,
@@ -35,7 +36,8 @@ from rucket.cluster.blobs.replica_readers import (
 )
 from rucket.cluster.blobs.write_quorum import WriteQuorum
 from rucket.cluster.erasure import Profile, coder_for
-from rucket.cluster.members import holders_of
+from rucket.cluster.members import holders_of, slots_of
+from rucket.cluster.slots import node_of, slots_on
 from rucket.model.errors import DeviceError, StorageFullError, WriteQuorumError
 from rucket.model.replica_messages import (
     BATCH_OVERHEAD_BYTES,
@@ -44,7 +46,12 @@ from rucket.model.replica_messages import (
     encode_batch,
 )
 from rucket.ports.blobs import Blobs, BlobWriter
-from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id, new_file_blob_id
+from rucket.store.blobs.blob_ids import (
+    coding_of,
+    new_coded_blob_id,
+    new_file_blob_id,
+    slot_count_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -55,11 +62,13 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobReader
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
-    from rucket.ports.replicas import BlobPeer, ReplicaStore, ReplicaUpload
+    from rucket.ports.replicas import BlobPeer, ReplicaStore, ReplicaUpload, SlotSource
     from rucket.ports.threads import Threads
 
 
 DEFAULT_PROFILE: Final = Profile(8, 4)
+
+_ID_ATTEMPTS_MAX: Final = 32
 
 
 @enum.unique
@@ -74,7 +83,8 @@ class DurabilityLevel(enum.StrEnum):
 
     REPLICATED = "replicated"
     """A majority of the replicas must be durable, with a minimum of two. An erasure-coded blob
-    needs one more durable fragment than a read requires.
+    needs one more durable fragment than a read requires. If nodes hold several fragments, the blob
+    must also survive the loss of any node, unless a node or a disk is already down.
     """
 
     DURABLE = "durable"
@@ -187,11 +197,76 @@ class ReplicatedBlobs(Blobs):
         down or full.
         """
         members, wanted = self._members, self._redundancy.fragments
-        profile = wanted and members.map.profile_for(wanted)
-        if profile is None:
+        cluster_map = members.map
+        profiles = cluster_map.profiles_for(wanted) if wanted else ()
+        if not profiles:
             return None
         if device is None:
             device = self._local.device_for(storage_class)
+        for profile in profiles:
+            if cluster_map.slot_count_for(profile) == 1:
+                return self._create_per_node(profile, size_bytes, device, level)
+            disk_counts = self._writable_disk_counts(profile, size_bytes)
+            # Fewer fragments make up for a missing disk. For a missing node, replicas are safer.
+            if profile == profiles[0] or len(disk_counts) == len(cluster_map.nodes):
+                writer = self._create_per_disk(profile, size_bytes, device, level, disk_counts)
+                if writer is not None:
+                    return writer
+        return None
+
+    def _writable_disk_counts(self, profile: Profile, size_bytes: int) -> dict[str, int]:
+        """Returns the number of writable disks of each node that can store a fragment."""
+        members, fragment_bytes = self._members, coder_for(profile).fragment_size_bytes(size_bytes)
+        absent = {
+            peer.name
+            for peer in members.peers
+            if peer.is_unreachable or peer.space_bytes <= fragment_bytes
+        }
+        return {
+            node.name: count
+            for node in members.map.nodes
+            if node.name not in absent and (count := members.writable_disk_count(node.name))
+        }
+
+    def _create_per_disk(
+        self,
+        profile: Profile,
+        size_bytes: int,
+        device: int,
+        level: DurabilityLevel,
+        disk_counts: Mapping[str, int],
+    ) -> BlobWriter | None:
+        """Returns None unless each available node has a writable disk for each of its fragments."""
+        members, slot_count = self._members, self._members.map.slot_count_for(profile)
+        is_durable = level is DurabilityLevel.DURABLE
+        needed_count = profile.fragment_count if is_durable else profile.data_count + 1
+        has_all_nodes = len(disk_counts) == len(members.map.nodes)
+        count_min = profile.fragment_count if has_all_nodes else needed_count
+        if sum(min(count, slot_count) for count in disk_counts.values()) < count_min:
+            return None
+        # The ID decides which nodes get more fragments than the others.
+        for _ in range(_ID_ATTEMPTS_MAX):
+            blob_id = new_coded_blob_id(device, *profile, self._random, slot_count)
+            slots = [
+                each if node_of(each) in disk_counts else ""
+                for each in slots_of(members.map, blob_id)
+            ]
+            shares = Counter(node_of(each) for each in slots if each)
+            if shares.total() >= count_min and shares <= Counter(disk_counts):
+                break
+        else:
+            return None
+        coder, survives_node = coder_for(profile), level is not DurabilityLevel.LOCAL
+        writers = SlotWriters(blob_id, size_bytes, coder, self._local, self._threads, self._budget)
+        try:
+            return writers.start(members, slots, needed_count, survives_node=survives_node)
+        except WriteQuorumError:
+            return None
+
+    def _create_per_node(
+        self, profile: Profile, size_bytes: int, device: int, level: DurabilityLevel
+    ) -> BlobWriter | None:
+        members = self._members
         blob_id = new_coded_blob_id(device, *profile, self._random)
         coder = coder_for(profile)
         fragment_bytes = coder.fragment_size_bytes(size_bytes)
@@ -399,14 +474,25 @@ class ReplicatedBlobs(Blobs):
         peers = self._members.peers_for(blob_id)
         coding = coding_of(blob_id)
         if coding is not None:
+            sources = peers if slot_count_of(blob_id) == 1 else self._slots_for(blob_id, peers)
             return open_coded(
-                blob_id, coder_for(Profile(*coding)), self._local, peers, self._budget
+                blob_id, coder_for(Profile(*coding)), self._local, sources, self._budget
             )
         try:
             reader = self._local.open(blob_id)
         except FAILOVER_ERRORS as error:
             reader = open_remote_replica(peers, blob_id, error, offset, size_bytes)
         return ReplicatedReader(blob_id, reader, peers)
+
+    def _slots_for(self, blob_id: BlobId, peers: Sequence[BlobPeer]) -> Sequence[SlotSource]:
+        """Returns all slots of all nodes. The assigned slots of healthy nodes come first."""
+        members = self._members
+        assigned = set(slots_of(members.map, blob_id))
+        unhealthy = {peer.name for peer in peers if peer.is_unhealthy}
+        nodes = [members.local_name, *(peer.name for peer in peers)]
+        slots = [slot for node in nodes for slot in slots_on(node, blob_id)]
+        slots.sort(key=lambda slot: (slot not in assigned, node_of(slot) in unhealthy))
+        return members.sources_named(slots, self._local)
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:

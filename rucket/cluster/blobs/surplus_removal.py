@@ -15,7 +15,9 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.blobs.fragment_plan import fragment_keepers
 from rucket.cluster.blobs.group_census import census_of_holders
-from rucket.cluster.members import holders_of
+from rucket.cluster.members import slots_of
+from rucket.cluster.slots import file_in, slot_name
+from rucket.store.blobs.blob_ids import blob_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -88,46 +90,50 @@ class SurplusRemoval:
         return now_s - self._changed_s >= SETTLED_S
 
     def remove_surplus(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
-        """Deletes the local files that belong on other nodes, and returns the blobs that were kept.
+        """Deletes the local files that belong on other nodes, and returns the files that were kept.
 
         A file is deleted only if every holder has just confirmed that it has a replica or a
-        distinct fragment, so the blob is fully redundant without this node. A blob that has more
-        fragments than the cluster has nodes never meets this condition.
+        distinct fragment, so the blob is fully redundant without this file. A blob that has more
+        fragments than the cluster has slots never meets this condition.
+
+        Args:
+            blob_ids: File IDs.
         """
         retained = []
-        for evidence in self._query_holders(blob_ids):
-            census = evidence.census
-            holders = holders_of(evidence.cluster_map, census.blob_id)
-            is_surplus = self._members.local_name not in holders and census.is_complete_on(holders)
-            if not (is_surplus and self._delete(evidence)):
-                retained.append(census.blob_id)
+        for file_id, evidence in zip(blob_ids, self._query_holders(blob_ids), strict=True):
+            census, slot = evidence.census, slot_name(self._members.local_name, file_id)
+            holders = slots_of(evidence.cluster_map, census.blob_id)
+            is_surplus = slot not in holders and census.is_complete_on(holders)
+            if not (is_surplus and self._delete(slot, evidence)):
+                retained.append(file_id)
         return retained
 
     def remove_duplicate(self, blob_id: BlobId) -> bool:
-        """Deletes this node's fragment if another holder keeps the same fragment.
+        """Deletes the local file with this ID if another holder keeps the same fragment.
 
         This is safe because the number of distinct fragments stays the same, and because the other
         holder never deletes its fragment as a duplicate (`fragment_keepers`).
         """
         (evidence,) = self._query_holders([blob_id])
-        census, local_name = evidence.census, self._members.local_name
-        holders = holders_of(evidence.cluster_map, blob_id)
-        if local_name not in holders or local_name not in census.fragment_numbers:
+        census, slot = evidence.census, slot_name(self._members.local_name, blob_id)
+        holders = slots_of(evidence.cluster_map, census.blob_id)
+        if slot not in holders or slot not in census.fragment_numbers:
             return False
-        return fragment_keepers(holders, census)[
-            census.fragment_numbers[local_name]
-        ] != local_name and self._delete(evidence)
+        keeper = fragment_keepers(holders, census)[census.fragment_numbers[slot]]
+        return keeper != slot and self._delete(slot, evidence)
 
-    def _query_holders(self, blob_ids: Sequence[BlobId]) -> list[_Evidence]:
+    def _query_holders(self, file_ids: Sequence[BlobId]) -> list[_Evidence]:
         cluster_map, started_s = self._members.map, self._clock.monotonic_s()
+        blob_ids = list(dict.fromkeys(map(blob_of, file_ids)))
         censuses = census_of_holders(self._local, self._members, cluster_map, blob_ids)
-        return [_Evidence(census, cluster_map, started_s) for census in censuses]
+        by_blob = dict(zip(blob_ids, censuses, strict=True))
+        return [_Evidence(by_blob[blob_of(each)], cluster_map, started_s) for each in file_ids]
 
-    def _delete(self, evidence: _Evidence) -> bool:
+    def _delete(self, slot: str, evidence: _Evidence) -> bool:
         is_fresh = self._clock.monotonic_s() - evidence.started_s <= CENSUS_AGE_S_MAX
         if not (self.is_settled() and evidence.cluster_map is self._map and is_fresh):
             return False
-        self._local.delete(evidence.census.blob_id)
+        self._local.delete(file_in(slot, evidence.census.blob_id))
         if self._members.map is not evidence.cluster_map:
             self._inspect(evidence.census.blob_id)
         return True

@@ -18,13 +18,14 @@ from rucket.cluster.blobs import blob_holds
 from rucket.cluster.blobs.census import BLOBS_PER_CENSUS
 from rucket.cluster.blobs.group_references import (
     REPLICATED,
-    fragment_count_of,
     group_holders,
+    shape_of,
 )
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.members import QUEUED_MAPS_MAX
-from rucket.cluster.placement import GROUP_COUNT, group_of
+from rucket.cluster.placement import GROUP_COUNT, group_of, has_slots
 from rucket.state.rows import referenced_among
+from rucket.store.blobs.blob_ids import blob_of, slot_of
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ class SurplusReplicaPorts:
     Attributes:
         local: The local blob store.
         index: An index reader for exclusive use by this job.
-        fragment_counts: Returns the fragment counts of recently written blobs.
+        fragment_counts: Returns the shapes of recently written blobs.
         inspect: Asks repair to inspect a blob. See `SurplusRemoval`.
         is_current: See `SurplusRemoval`.
         scanned: The same devices as `local`, listed without summaries. None if `local` is listed
@@ -182,13 +183,14 @@ class SurplusReplicaRemover:
 
     def _schedule_moved_groups(self) -> Iterator[int]:
         """Schedules a scan of the placement groups that have moved to other nodes."""
-        local_name, counts = self._ports.members.local_name, {*self._fragment_counts}
+        counts = {*self._fragment_counts}
         counts.update(self._ports.fragment_counts())
         for group in range(GROUP_COUNT):
             if any(
-                local_name in group_holders(earlier_map, group, count)
+                self._local_share(earlier_map, group, count) > share
                 for count in counts
-                if local_name not in group_holders(self._map, group, count)
+                for share in [self._local_share(self._map, group, count)]
+                if has_slots(count) or not share
                 for earlier_map in self._earlier_maps
             ):
                 self._due.add(group)
@@ -225,15 +227,18 @@ class SurplusReplicaRemover:
         self._drained_map = self._map if is_empty else None
         self._retry_s = self._ports.clock.monotonic_s() + RETRY_S
 
-    def _surplus_among(self, group: int, blob_ids: Sequence[BlobId]) -> list[BlobId]:
-        counts = [fragment_count_of(each) for each in blob_ids]
-        self._fragment_counts.update(counts)
-        local_name = self._ports.members.local_name
-        local_counts = {
-            each for each in set(counts) if local_name in group_holders(self._map, group, each)
-        }
+    def _local_share(self, cluster_map: ClusterMap, group: int, shape: int) -> int:
+        """Returns how many of this node's slots a placement uses. Those are the first slots."""
+        return group_holders(cluster_map, group, shape).count(self._ports.members.local_name)
+
+    def _surplus_among(self, group: int, file_ids: Sequence[BlobId]) -> list[BlobId]:
+        shapes = [shape_of(each) for each in file_ids]
+        self._fragment_counts.update(shapes)
+        shares = {each: self._local_share(self._map, group, each) for each in set(shapes)}
         return [
-            each for each, count in zip(blob_ids, counts, strict=True) if count not in local_counts
+            file_id
+            for file_id, shape in zip(file_ids, shapes, strict=True)
+            if (slot_of(file_id) or 0) >= shares[shape]
         ]
 
     def _remove(self, groups: Sequence[int], surplus: Sequence[BlobId]) -> Iterator[int]:
@@ -241,7 +246,9 @@ class SurplusReplicaRemover:
         remaining: list[BlobId] = []
         for start in range(0, len(surplus), BLOBS_PER_CENSUS):
             batch = surplus[start : start + BLOBS_PER_CENSUS]
-            remaining += self._removal.remove_surplus(referenced_among(self._ports.index, batch))
+            referenced = set(referenced_among(self._ports.index, map(blob_of, batch)))
+            live = [each for each in batch if blob_of(each) in referenced]
+            remaining += self._removal.remove_surplus(live)
             yield _CHECK_COST_BYTES * len(batch)
         for group in groups:
             self._remaining_counts.pop(group, None)

@@ -62,7 +62,7 @@ class WideningPolicy:
             self._wanted = self._wanted_profile()
         # While nodes are down or full, large blobs may be written as replicas.
         is_degraded = any(each.is_unreachable or not each.space_bytes for each in members.peers)
-        if members.map != members.full_map or is_degraded:
+        if members.map != members.full_map or is_degraded or members.has_unwritable_disks:
             self._stable_since_s = now_s
             return None
         is_due = members.is_rebalancing_enabled and now_s - self._stable_since_s >= self._delay_s

@@ -2,7 +2,8 @@
 
 A read is complete when it has the wanted data fragments, or any `data_count` distinct fragments.
 A node's position in the placement only suggests which fragment it has, because a node keeps its
-fragment when the cluster changes. Only the number that arrives with the data is trusted.
+fragment when the cluster changes. Only the number that arrives with the data is trusted. For
+a blob with several slots, each slot takes the place of a node (`rucket.cluster.slots`).
 """
 
 from __future__ import annotations

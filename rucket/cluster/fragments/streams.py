@@ -20,9 +20,10 @@ from typing_extensions import override
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes
+from rucket.cluster.slots import StreamedSlot, name_slots, slot_name, slots_on
 from rucket.model.feature_versions import LINK_VERSION
 from rucket.ports.blob_streams import BlobStream, BlobStreams
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_count_of, slot_ids
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -89,9 +90,18 @@ class FragmentStreams(BlobStreams):
         profile = Profile(*coding)
         sources = {members.local_name: self._local} | {peer.name: peer for peer in members.peers}
         holders = members.map.fragment_holders(blob_id, profile.fragment_count)
-        nodes = FragmentNodes(blob_id, profile.data_count, list(sources), holders)
+        slow = {peer.name for peer in members.peers_named(holders) if peer.is_unhealthy}
+        if slot_count_of(blob_id) > 1:
+            sources = {
+                slot_name(node, file_id): StreamedSlot(file_id, source)
+                for node, source in sources.items()
+                for file_id in slot_ids(blob_id)
+            }
+            slow = {slot for node in slow for slot in slots_on(node, blob_id)}
+        slots = name_slots(holders, blob_id)
+        nodes = FragmentNodes(blob_id, profile.data_count, list(sources), slots)
         nodes.numbers.update(self._moved.get(blob_id, ()))
-        nodes.slow.update(peer.name for peer in members.peers_named(holders) if peer.is_unhealthy)
+        nodes.slow.update(slow)
         end = wanted.offset + wanted.size_bytes
         size_bytes_min = max(end, wanted.blob_size_bytes_min)
         return StreamedBlob(index, end, size_bytes_min, coder_for(profile), nodes, sources)

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 import msgspec
 
-from rucket.cluster.placement import agreed_policy, without_host
+from rucket.cluster.placement import FragmentsPer, agreed_policy, without_host
+from rucket.daemon.membership.disk_reporter import DiskReporter
 from rucket.model.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION
+from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION, SLOTS_VERSION
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from rucket.config.cluster import ClusterSettings
     from rucket.model.records import AgreedPlacement
     from rucket.ports.index import IndexReader
+    from rucket.ports.replicas import DiskCounts
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
 
@@ -127,13 +129,18 @@ async def publish_node_settings(
     index: IndexReader,
     cluster: ClusterSettings,
     surplus_remover: SurplusReplicaRemover,
+    count_disks: Callable[[], DiskCounts] | None = None,
 ) -> NoReturn:
     """Keeps this node's row in the index consistent with its configuration.
 
     Marks a leaving node as gone once the cluster needs neither its blobs nor its vote.
+
+    Args:
+        count_disks: See `ReplicaStore.disk_counts`. None means that the node has a single disk.
     """
     name = cluster.node_id
-    choice = PlacementChoice(cluster.placement, cluster.copies)
+    disks = None if count_disks is None else DiskReporter(context.tasks, context.clock, count_disks)
+    is_new: bool | None = None
     started_s: float | None = None
     reported: PlacementChoice | None = None
     while True:
@@ -141,6 +148,12 @@ async def publish_node_settings(
             with index.snapshot() as snapshot:
                 nodes = {node.name: node for node in cluster_nodes(snapshot)}
                 version, placement = cluster_version(snapshot), agreed_placement(snapshot)
+                if is_new is None:
+                    is_new = name not in nodes or not snapshot.scan(Table.BUCKETS, b"", None, 1)
+            is_per_disk = version >= SLOTS_VERSION and wants_disks(
+                cluster.fragments_per, placement, is_new=is_new
+            )
+            choice = PlacementChoice(cluster.placement, cluster.copies, is_per_disk)
             address = str(cluster.members[name])  # discovery may have updated the address
             location = cluster.location
             if version < HOST_DOMAINS_VERSION:  # older nodes cannot parse the host level
@@ -163,6 +176,8 @@ async def publish_node_settings(
             change: ChangeClusterNode | DeclarePlacement | None = _node_change(
                 desired, recorded, can_leave=can_leave, supports_joined_flag=supports_joined_flag
             )
+            if change is None and disks is not None and version >= SLOTS_VERSION:
+                change = await disks.change(nodes[name])
             if change is None and version >= HOST_DOMAINS_VERSION:
                 change = _placement_declaration(choice, nodes[name], placement)
             if placement.choice != reported:
@@ -179,6 +194,20 @@ async def publish_node_settings(
         await context.tasks.sleep(POLL_INTERVAL_S)
 
 
+def wants_disks(setting: FragmentsPer, placement: AgreedPlacement, *, is_new: bool) -> bool:
+    """Returns whether a node declares that it may hold one fragment on each disk.
+
+    Args:
+        is_new: Whether the node has just joined, or has started with an empty store. Clusters of
+            the earliest releases have no agreed placement either, but their nodes are not new.
+    """
+    if setting is not FragmentsPer.AUTO:
+        return setting is FragmentsPer.DISK
+    if placement.choice is not None:
+        return placement.choice.is_per_disk
+    return is_new and all(each.is_per_disk for each in placement.by_node.values())
+
+
 def _placement_declaration(
     choice: PlacementChoice, recorded: ClusterNode, placement: AgreedPlacement
 ) -> DeclarePlacement | None:
@@ -192,8 +221,8 @@ def _warn_of_placement_mismatch(choice: PlacementChoice, agreed: PlacementChoice
     if agreed not in {None, choice}:
         _logger.warning(
             "this node is configured with the placement %s, but the cluster uses %s. To change "
-            "the cluster's placement, give all nodes identical cluster.copies and "
-            "cluster.placement settings",
+            "the cluster's placement, give all nodes identical cluster.copies, "
+            "cluster.placement and cluster.fragments_per settings",
             choice,
             agreed,
         )

@@ -266,7 +266,14 @@ def _cluster_monitors(
     down_nodes = DownNodeTracker(cluster.out_after_s, cluster.repair_fill_max)
     usage = _local_usage(ports.resources)
     local = LocalState(usage, ports.devices.blobs.accepts_replicas, repair.metrics)
-    publish = partial(publish_node_settings, context, index, cluster, repair.surplus_remover)
+    publish = partial(
+        publish_node_settings,
+        context,
+        index,
+        cluster,
+        repair.surplus_remover,
+        ports.devices.blobs.disk_counts,
+    )
     return [
         ("current-index", freshness.watch),
         ("cluster-nodes", partial(follow_nodes, context.tasks, index, cluster, peers.update)),

@@ -156,7 +156,7 @@ def build_scrubber(
                 on_missing=report_missing,
             )
         ),
-        held=None if replace is None else HeldBlobs(index, devices.blobs.list_ids),
+        held=None if replace is None else HeldBlobs(index, devices.blobs.list_files),
         may_be_unlisted=lambda blob_id: replace is not None and is_packed(blob_id),
         tasks=resources.create_tasks(CONCURRENCY_MAX) if has_several_devices else context.tasks,
         device_of=devices.blobs.device_of if has_several_devices else None,

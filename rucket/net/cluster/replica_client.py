@@ -43,6 +43,7 @@ from rucket.model.replica_messages import (
     BACKLOG,
     CRC,
     CRC_HEADER,
+    DISK_COUNTS,
     DISK_USAGE,
     HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
@@ -64,6 +65,7 @@ from rucket.ports.log import LogEntry
 from rucket.ports.replicas import (
     BlobHead,
     BlobPeer,
+    DiskCounts,
     DiskUsage,
     PendingRead,
     ReplicaUpload,
@@ -548,6 +550,10 @@ class ReplicaClient(BlobPeer):
     @override
     def disk_usage(self) -> DiskUsage:
         return DiskUsage(*self._get_struct("/room", DISK_USAGE))
+
+    @override
+    def disk_counts(self) -> DiskCounts:
+        return DiskCounts(*self._get_struct("/disks", DISK_COUNTS))
 
     def _get_struct(self, path: str, layout: Struct) -> tuple[Any, ...]:
         response = self._send_request("GET", path)

@@ -36,6 +36,8 @@ _MUTABLE_FIELDS: Final = (
     "state",
     "is_out",
     "maintenance_until_ms",
+    "disk_count",
+    "writable_disk_count",
 )
 
 NODE_COUNT_MIN: Final = 3

@@ -34,7 +34,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
-from rucket.model.errors import CorruptionError, DeviceError
+from rucket.model.errors import CorruptionError, DeviceError, NoFreeDiskError
 from rucket.model.names import BlobId
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
@@ -229,6 +229,8 @@ class DeviceDrain:
         except CorruptionError as error:
             self._skip(f"blob {blob_id.hex()}", str(error))
             return
+        except NoFreeDiskError:
+            return  # The node has one disk fewer now, so the cluster re-encodes or moves the blob.
         finally:
             reader.close()
         try:

@@ -9,6 +9,8 @@
   mirrors. Before cluster version 5, it stores each replica as a file on the device encoded in the
   blob ID, where older releases look for it. If that device is not writable, it uses any other
   device.
+- The fragments of a blob with several slots are on different disks
+  (`rucket.store.blobs.slot_disks`). `list_ids` and `delete` treat them as one blob.
 
 After a failed write or sync, no process of the node writes blobs to the device until the next
 start. The reason is that a failed sync may have lost data that the kernel had accepted, and the
@@ -35,14 +37,24 @@ from rucket.model.errors import (
     DeviceHungError,
     DeviceUnavailableError,
     FilePermissionError,
+    NoFreeDiskError,
     OperatingError,
     StorageFullError,
 )
 from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.model.node_space import advertised_bytes
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
-from rucket.ports.replicas import BlobHead
-from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of, packed_runs
+from rucket.ports.replicas import BlobHead, DiskCounts
+from rucket.store.blobs.blob_ids import (
+    PackedOrigin,
+    blob_of,
+    blob_origin,
+    coding_of,
+    packed_runs,
+    slot_count_of,
+    slot_ids,
+    slot_of,
+)
 from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
@@ -50,6 +62,7 @@ from rucket.store.blobs.listing import Pager, merge_groups, merge_walks, read_ah
 from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.placement import Candidate, DeviceShare, ReplicaSpread, choose_device
+from rucket.store.blobs.slot_disks import SlotDisks
 from rucket.store.space_budget import Purpose, SpaceBudget, reserved_space_error
 
 if TYPE_CHECKING:
@@ -78,6 +91,7 @@ and the index.
 
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
 _LOCATIONS_MAX: Final = 16 * 1024
+_SLOT_REFUSALS: Final = (DeviceUnavailableError, StorageFullError)
 
 
 def replica_space_bytes(free_bytes: int, capacity_bytes: int) -> int:
@@ -234,6 +248,8 @@ class NodeBlobs(Blobs):
         self._full_devices: set[int] = set()
         self._flagged: frozenset[int] = frozenset()
         self._pager = Pager(self._walk_ids)
+        self._file_pager = Pager(self._walk_files)
+        self._slots = SlotDisks(self)
 
     @property
     def has_replicas(self) -> bool:
@@ -302,6 +318,9 @@ class NodeBlobs(Blobs):
     @override
     def device_of(self, blob_id: BlobId) -> int:
         """Returns the device that most likely holds a blob. Does not block."""
+        if slot_count_of(blob_id) > 1:
+            located = self._locations.get(blob_id)
+            return self._slots.ranked(blob_id)[0] if located is None else located
         if self._is_spread:
             located = self._locations.get(blob_id[:PREFIX_SIZE_BYTES])
             if located is not None:
@@ -319,7 +338,8 @@ class NodeBlobs(Blobs):
         if self._is_spread and number != self.device_of(blob_id):
             if len(self._locations) >= _LOCATIONS_MAX:
                 self._locations.clear()
-            self._locations[blob_id[:PREFIX_SIZE_BYTES]] = number
+            has_slots = slot_count_of(blob_id) > 1
+            self._locations[blob_id if has_slots else blob_id[:PREFIX_SIZE_BYTES]] = number
 
     def _origin_device(self, blob_id: BlobId) -> int:
         """Returns the device number encoded in a blob's ID.
@@ -332,6 +352,9 @@ class NodeBlobs(Blobs):
 
     def _search_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that may hold a blob, most likely first."""
+        if slot_count_of(blob_id) > 1:
+            yield from self._slot_search_order(blob_id)
+            return
         if not self._is_spread:
             yield from self._legacy_search_order(blob_id)
             return
@@ -341,6 +364,14 @@ class NodeBlobs(Blobs):
         ranked = self._spread.ranked(blob_id)
         for number in dict.fromkeys((ranked[0], self._origin_device(blob_id), *ranked)):
             if number != first and number in self._devices:
+                yield number
+
+    def _slot_search_order(self, file_id: BlobId) -> Iterator[int]:
+        """Starts with the file that a census counts, because a stale file may differ from it."""
+        searched = set()
+        for number in itertools.chain(self._slots.counting(file_id), self._slots.ranked(file_id)):
+            if number not in searched:
+                searched.add(number)
                 yield number
 
     def _legacy_search_order(self, blob_id: BlobId) -> Iterator[int]:
@@ -363,6 +394,49 @@ class NodeBlobs(Blobs):
     def accepts_replicas(self) -> bool:
         """See `ReplicaStore.accepts_replicas`."""
         return not all(map(self._refuses_writes, self._devices))
+
+    def disk_counts(self) -> DiskCounts:
+        """See `ReplicaStore.disk_counts`."""
+        disks: dict[frozenset[str], dict[str, bool]] = {}
+        for number, device in self._devices.items():
+            if device.weight and not device.is_draining:
+                is_writable = self._has_space(number) and self._is_present(number)
+                writable = disks.setdefault(device.storage_classes, {})
+                writable[device.disk] = writable.get(device.disk, False) or is_writable
+        # Placement does not know a blob's storage class, so the smallest group sets the limit.
+        return DiskCounts(
+            min(map(len, disks.values()), default=1),
+            min((sum(each.values()) for each in disks.values()), default=0),
+        )
+
+    def _has_space(self, number: int) -> bool:
+        if self._refuses_writes(number) or self._is_unresponsive(number):
+            return False
+        has_headroom = self._cached_free_bytes(number) >= REPLICA_HEADROOM_BYTES
+        return has_headroom and number not in self._full_devices
+
+    def has_disk_for(self, file_id: BlobId) -> bool:
+        """See `ReplicaStore.has_disk_for`."""
+        return slot_of(file_id) is None or next(self._slots.writable(file_id), None) is not None
+
+    def ranked_devices(self, blob_id: BlobId) -> Sequence[int]:
+        """See `SlotDevices.ranked_devices`."""
+        return self._spread.ranked(blob_id)
+
+    def disk_of(self, number: int) -> str:
+        """See `SlotDevices.disk_of`."""
+        return self._devices[number].disk
+
+    def has_file(self, number: int, file_id: BlobId) -> bool:
+        """See `SlotDevices.has_file`."""
+        if self._is_unresponsive(number) or not self._holds(number, file_id):
+            return False
+        return not self._flags.has(number, DeviceFlag.LOST)
+
+    def accepts_slot(self, number: int, file_id: BlobId) -> bool:
+        """See `SlotDevices.accepts_slot`."""
+        classes = self._devices[self._spread.ranked(file_id)[0]].storage_classes
+        return self._devices[number].storage_classes == classes and self._has_space(number)
 
     def replica_space_bytes(self) -> int:
         """See `ReplicaStore.replica_space_bytes`."""
@@ -392,11 +466,8 @@ class NodeBlobs(Blobs):
     def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
         """See `ReplicaStore.head_of`."""
         # A cached segment stays readable after its device has been unmounted.
-        numbers = (
-            each
-            for each in self._search_order(blob_id)
-            if not self._flags.has(each, DeviceFlag.LOST)
-        )
+        order = self._search_order if slot_of(blob_id) is None else self._slots.counting
+        numbers = (each for each in order(blob_id) if not self._flags.has(each, DeviceFlag.LOST))
         try:
             reader = self._open(blob_id, numbers)
             if reader is None:
@@ -436,9 +507,12 @@ class NodeBlobs(Blobs):
 
     def device_for_replica(self, blob_id: BlobId) -> int:
         """See `ReplicaStore.device_for_replica`."""
-        if not (self._is_spread and self._uses_mirrors()):
+        if slot_of(blob_id) is not None:
+            ranked: Sequence[int] = self._slots.ranked(blob_id)
+        elif self._is_spread and self._uses_mirrors():
+            ranked = self._spread.ranked(blob_id)
+        else:
             return self._origin_device(blob_id)
-        ranked = self._spread.ranked(blob_id)
         healthy = (
             each for each in ranked if each not in self._flagged and not self._is_unresponsive(each)
         )
@@ -541,6 +615,8 @@ class NodeBlobs(Blobs):
             StorageFullError: All suitable devices are full.
             DeviceUnavailableError: No suitable device accepts blobs.
         """
+        if slot_of(blob_id) is not None:
+            return self._create_slot(blob_id, size_bytes, lambda it: it.adopt(blob_id, size_bytes))
         classes = self._devices[holder].storage_classes or {""}
         serving = [self._devices_serving(storage_class) for storage_class in classes]
         number, writer = self._write_with_failover(
@@ -558,6 +634,10 @@ class NodeBlobs(Blobs):
             StorageFullError: All devices that `open` would search are full.
             DeviceUnavailableError: None of those devices accepts blobs.
         """
+        if slot_of(blob_id) is not None:
+            return self._create_slot(
+                blob_id, size_bytes or 0, lambda blobs: blobs.create_replica(blob_id, size_bytes)
+            )
         is_small = size_bytes is not None and size_bytes <= BLOB_SIZE_BYTES_MAX
         if is_small and isinstance(blob_origin(blob_id), PackedOrigin) and self._uses_mirrors():
             return BufferedReplica(blob_id, self.store_replicas)
@@ -566,12 +646,32 @@ class NodeBlobs(Blobs):
         )
         return _DeviceWriter(self, number, writer)
 
+    def _create_slot(
+        self, file_id: BlobId, size_bytes: int, create: Callable[[AdoptingBlobs], BlobWriter]
+    ) -> BlobWriter:
+        """Starts writing a fragment to a disk that has no other fragment of its blob.
+
+        Raises:
+            NoFreeDiskError: There is no such disk, or all such disks are full.
+        """
+        for number in self._slots.writable(file_id):
+            if self._slots.claim(number, file_id):
+                with contextlib.ExitStack() as stack, contextlib.suppress(*_SLOT_REFUSALS):
+                    stack.callback(self._slots.release, number, file_id)
+                    _, writer = self._write_to_replica_device(file_id, size_bytes, create, [number])
+                    stack.pop_all()
+                    return _SlotWriter(self, number, writer, self._slots, file_id)
+        raise _no_free_disk(file_id)
+
     def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
         """Stores complete replicas durably. If an error is raised, some may already be stored."""
         uses_mirrors = self._uses_mirrors()
         first_choices: dict[bytes, int] = {}
         batches: dict[int, list[tuple[BlobId, Buffer]]] = {}
         for replica in replicas:
+            if slot_of(replica[0]) is not None:
+                self._store_slot(*replica)
+                continue
             prefix = replica[0][:PREFIX_SIZE_BYTES]
             if prefix not in first_choices:
                 first_choices[prefix] = next(self._write_order(replica[0]), 0)
@@ -582,12 +682,24 @@ class NodeBlobs(Blobs):
             number, _ = self._write_to_replica_device(blob_id, size_bytes, write)
             self._record_location(blob_id, number)
 
+    def _store_slot(self, file_id: BlobId, data: Buffer) -> None:
+        writer = self.create_replica(file_id, len(data))
+        try:
+            writer.write(data)
+            writer.finish()
+        finally:
+            writer.abort()  # This does nothing to a finished blob.
+
     def _write_to_replica_device(
-        self, blob_id: BlobId, size_bytes: int, write: Callable[[AdoptingBlobs], T]
+        self,
+        blob_id: BlobId,
+        size_bytes: int,
+        write: Callable[[AdoptingBlobs], T],
+        numbers: Sequence[int] = (),
     ) -> tuple[int, T]:
         """Runs a write on the best device for a replica, skipping full or unusable devices."""
         refusal: StorageFullError | FilePermissionError | None = None
-        for number in self._write_order(blob_id):
+        for number in numbers or self._write_order(blob_id):
             device = self._devices[number]
             if self._refuses_writes(number):
                 continue
@@ -848,12 +960,17 @@ class NodeBlobs(Blobs):
     @override
     def delete(self, blob_id: BlobId) -> None:
         """Deletes a blob. If a lost device returns, its copy is later removed as an orphan."""
+        if slot_count_of(blob_id) == 1:
+            self._delete_file(blob_id, self._search_order(blob_id))
+            return
+        for file_id in slot_ids(blob_id) if slot_of(blob_id) is None else [blob_id]:
+            self._delete_file(file_id, self._devices)
+
+    def _delete_file(self, blob_id: BlobId, numbers: Iterable[int]) -> None:
         # The order matters. A blob that is being moved is deleted at its source first, and the
         # drain checks the source again after linking the copy.
         first = self.device_of(blob_id)
-        for number in sorted(
-            self._search_order(blob_id), key=lambda it: not self._devices[it].is_draining
-        ):
+        for number in sorted(numbers, key=lambda it: not self._devices[it].is_draining):
             if self._is_spread and number != first and self._is_unresponsive(number):
                 continue  # A replica that remains there is later removed as an orphan or surplus.
             try:
@@ -866,7 +983,18 @@ class NodeBlobs(Blobs):
         """Lists the blobs on all devices except lost devices."""
         return self._pager.page(after, limit)
 
+    def list_files(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
+        """Like `list_ids`, but returns the ID of each slot's file instead of the blob's ID."""
+        return self._file_pager.page(after, limit)
+
     def _walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
+        # The files of a blob directly follow the blob's own ID.
+        for file_id, written_ms in self._walk_files(after):
+            if (blob_id := blob_of(file_id)) != after:
+                after = blob_id
+                yield blob_id, written_ms
+
+    def _walk_files(self, after: BlobId | None) -> Iterator[ListedBlob]:
         walks = []
         for device in self._devices.values():
             walk = self._until_lost(device, device.blobs.walk_ids(after))
@@ -903,6 +1031,13 @@ def _write_batch(
         blobs.pack_replicas(replicas)
     else:
         blobs.store_replicas(replicas)
+
+
+def _no_free_disk(file_id: BlobId) -> NoFreeDiskError:
+    return NoFreeDiskError(
+        f"cannot store another fragment of blob {blob_of(file_id).hex()}: each disk is full, has "
+        "failed or already has one of its fragments. Add or replace a disk"
+    )
 
 
 class _FailoverReader:
@@ -990,3 +1125,28 @@ class _DeviceWriter(BlobWriter):
     @override
     def abort(self) -> None:
         self._writer.abort()
+
+
+class _SlotWriter(_DeviceWriter):
+    """A `_DeviceWriter` that holds the claim on its slot's disk."""
+
+    def __init__(
+        self, blobs: NodeBlobs, number: int, writer: BlobWriter, slots: SlotDisks, file_id: BlobId
+    ) -> None:
+        super().__init__(blobs, number, writer)
+        self._slots = slots
+        self._file_id = file_id
+
+    @override
+    def finish(self) -> BlobId:
+        # Another process may have stored another slot on this disk in the meantime.
+        if not self._slots.is_free(self._number, self._file_id):
+            raise _no_free_disk(self._file_id)
+        file_id = super().finish()
+        self._slots.release(self._number, self._file_id)
+        return file_id
+
+    @override
+    def abort(self) -> None:
+        self._slots.release(self._number, self._file_id)
+        super().abort()

@@ -23,9 +23,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
-from rucket.model.errors import CorruptionError, DeviceError, FilePermissionError
+from rucket.model.errors import CorruptionError, DeviceError, FilePermissionError, NoFreeDiskError
 from rucket.model.names import BlobId
-from rucket.store.blobs.blob_ids import BlobKind
+from rucket.store.blobs.blob_ids import BlobKind, blob_of
 from rucket.store.blobs.draining import CHUNK_SIZE_BYTES, copy_blob
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
@@ -167,7 +167,7 @@ class DeviceRescue:
             del self._skipped[blob_id]
 
     def _is_referenced(self, blob_id: BlobId) -> bool:
-        return any(True for _ in self._referenced_blobs(blob_id))
+        return any(True for _ in self._referenced_blobs(blob_of(blob_id)))
 
     def _log_failure(self, description: str, error: Exception) -> None:
         _logger.error(
@@ -196,7 +196,7 @@ class DeviceRescue:
         try:
             read = _source_reader(reader, blob_id)
             yield from copy_blob(self._node_blobs, self._number, blob_id, reader.size_bytes, read)
-        except CorruptionError as error:
+        except (CorruptionError, NoFreeDiskError) as error:
             self._skip_blob(blob_id, error)
             return
         finally:

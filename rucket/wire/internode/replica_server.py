@@ -49,6 +49,7 @@ from rucket.model.replica_messages import (
     BATCH_SIZE_BYTES_MAX,
     CRC,
     CRC_HEADER,
+    DISK_COUNTS,
     DISK_USAGE,
     HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
@@ -208,6 +209,9 @@ class ReplicaApp:
             case "GET", "/room":
                 disk_usage = await self._tasks.run_blocking(self._disk_usage)
                 return HTTPStatus.OK, [], DISK_USAGE.pack(*disk_usage)
+            case "GET", "/disks":
+                disk_counts = await self._tasks.run_blocking(self._store.disk_counts)
+                return HTTPStatus.OK, [], DISK_COUNTS.pack(*disk_counts)
             case "GET", path if found := _LOG.fullmatch(path):
                 entries = await self._tasks.run_blocking(self._log, int(found[1]))
                 return HTTPStatus.OK, [], msgspec.msgpack.encode(entries)

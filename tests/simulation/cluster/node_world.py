@@ -20,6 +20,7 @@ from rucket.cluster.log.history_reader import read_for_peers
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
+from rucket.cluster.placement import FragmentsPer
 from rucket.daemon.membership.cluster_nodes import follow_nodes, read_cluster
 from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
 from rucket.daemon.wiring.build import build_watermark_reader
@@ -170,6 +171,7 @@ class NodeWorld(World):
             "placement": self._placement.rule,
             "copies": self._placement.copy_count,
             "fragments": str(plan.fragments),
+            "fragments_per": FragmentsPer.NODE,
             "fragments_from_bytes": plan.fragments_from_bytes,
             "out_after_s": OUT_AFTER_S,
         }

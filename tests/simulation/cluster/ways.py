@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.log import LogEntry
+    from rucket.ports.replicas import DiskCounts
     from tests.simulation.cluster.node_world import NodeWorld
     from tests.simulator.process import Process
 
@@ -341,6 +342,10 @@ class Way:
     def disk_usage(self) -> DiskUsage:
         """See `BlobPeer.disk_usage`."""
         return self._send_request(lambda far, _own: far.disk_usage())
+
+    def disk_counts(self) -> DiskCounts:
+        """See `BlobPeer.disk_counts`."""
+        return self._send_request(lambda _, own: own.disk_counts())
 
     def read_log(self, after: int) -> Sequence[LogEntry]:
         """See `BlobPeer.read_log`."""

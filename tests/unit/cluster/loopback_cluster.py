@@ -102,31 +102,39 @@ async def _end_other_tasks() -> None:
     await asyncio.gather(*others, return_exceptions=True)
 
 
-class Node:
-    """A node with one device, and its service."""
+def device_in(path: Path, number: int) -> BlobDevice:
+    """Prepares a device in a directory."""
+    path.mkdir(parents=True, exist_ok=True)
+    files = FileBlobs(OsDisk(), str(path), number, SystemRandom())
+    packed = PackedBlobs(
+        WriterPorts(OsDisk(), SystemRandom(), SystemThreads()),
+        SystemClock(),
+        str(path / "packed"),
+        number,
+        64 * 1024 * 1024,
+    )
+    blobs = DeviceBlobs(files, packed)
+    blobs.prepare()
+    return BlobDevice(number, str(path), blobs, has_identity=False)
 
-    def __init__(self, root: Path, name: str, loop: ServiceLoop | None) -> None:
+
+class Node:
+    """A node and its service. A single device is the node's directory itself."""
+
+    def __init__(
+        self, root: Path, name: str, loop: ServiceLoop | None, disk_count: int = 1
+    ) -> None:
         self.name = name
         self._loop = loop
         self.directory = root / name
-        self.directory.mkdir()
-        self.files = FileBlobs(OsDisk(), str(self.directory), 0, SystemRandom())
-        packed = PackedBlobs(
-            WriterPorts(OsDisk(), SystemRandom(), SystemThreads()),
-            SystemClock(),
-            str(self.directory / "packed"),
-            0,
-            64 * 1024 * 1024,
-        )
-        device = DeviceBlobs(self.files, packed)
-        device.prepare()
+        self.disks = [self.directory / f"disk-{number}" for number in range(disk_count)]
+        if disk_count == 1:
+            self.disks = [self.directory]
+        devices = [device_in(path, number) for number, path in enumerate(self.disks)]
+        self.files = devices[0].blobs.files
         self.marks = marks = DeviceFlags(OsDisk(), str(self.directory / "marks"))
         self.own = NodeBlobs(
-            [BlobDevice(0, str(self.directory), device, has_identity=False)],
-            OsDisk(),
-            marks,
-            SystemRandom(),
-            SystemClock(),
+            devices, OsDisk(), marks, SystemRandom(), SystemClock(), has_replicas=disk_count > 1
         )
         self.index = FakeIndex()
         self.watermark_hlc = 1 << 40
@@ -219,8 +227,17 @@ class Cluster:
         self, names: Iterable[str], leaving: Collection[str] = (), policy: Policy | None = None
     ) -> None:
         """Has these be all nodes, for each of them."""
+        counts = {node.name: node.own.disk_counts() for node in self.nodes if len(node.disks) > 1}
         nodes = [
-            ClusterNode(name, name, state=NodeState(name in leaving)) for name in sorted(names)
+            ClusterNode(
+                name,
+                name,
+                state=NodeState(name in leaving),
+                disk_count=total,
+                writable_disk_count=writable,
+            )
+            for name in sorted(names)
+            for total, writable in [counts.get(name, (1, 1))]
         ]
         for members in self.members:
             members.cluster_version = NEWEST_CLUSTER_VERSION
@@ -243,10 +260,11 @@ def running_cluster(
     redundancy: Redundancy = DEFAULT_REDUNDANCY,
     *,
     has_link: bool = True,
+    disk_count: int = 1,
 ) -> Iterator[Cluster]:
     """A cluster whose nodes are up."""
     loop = ServiceLoop()
-    nodes = [Node(root, f"node-{number}", loop) for number in range(count)]
+    nodes = [Node(root, f"node-{number}", loop, disk_count) for number in range(count)]
     for node in nodes:
         node.has_link = has_link
         node.start()

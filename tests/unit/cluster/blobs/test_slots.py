@@ -1,0 +1,314 @@
+"""Several fragments per node, with real files and real services on loopback."""
+
+import random
+from contextlib import contextmanager
+
+import pytest
+
+from rucket.cluster.blobs import blob_holds
+from rucket.cluster.blobs.census import take_census
+from rucket.cluster.blobs.repair_backlog import locate_blobs
+from rucket.cluster.blobs.replicated_blobs import Redundancy
+from rucket.cluster.blobs.widening import WideningPolicy
+from rucket.cluster.placement import Policy
+from rucket.jobs.blob_scrubbing import HeldBlobs, scrub_blobs
+from rucket.model.errors import NoFreeDiskError, OverloadedError, WriteQuorumError
+from rucket.model.scrub_cursor import ScrubCursor
+from rucket.ports.index import Table
+from rucket.ports.replicas import DiskUsage
+from rucket.store.blobs.blob_ids import blob_of, coding_of, slot_ids
+from rucket.store.blobs.device_flags import DeviceFlag
+from tests.support.polling import wait_until
+from tests.unit.cluster.keeping import Keeping
+from tests.unit.cluster.loopback_cluster import damage, read, running_cluster, write
+from tests.unit.cluster.reencoding import refit
+from tests.unit.fakes import FakeClock
+
+PER_NODE = Policy(is_nested=True)
+PER_DISK = Policy(is_nested=True, is_per_disk=True)
+REDUNDANCY = Redundancy(fragments_from_bytes=1)
+DATA = random.Random(1).randbytes(1024 * 1024 + 777)
+
+
+class Store:
+    """A cluster with one object, and the repair of each node."""
+
+    def __init__(self, cluster, root, node_count, policy):
+        self.cluster = cluster
+        self.nodes = cluster.nodes
+        self.publish(node_count, policy)
+        first = Keeping(cluster, root, number=0)
+        others = [Keeping(cluster, root, first.log, n) for n in range(1, len(self.nodes))]
+        self.keepers = [first, *others]
+        self.log = first.log
+
+    def publish(self, node_count=None, policy=PER_DISK):
+        self.cluster.set_nodes([node.name for node in self.nodes[:node_count]], policy=policy)
+
+    def put(self):
+        blob_id = write(self.cluster.blobs[0], DATA)
+        self.keepers[0].put("key", blob_id, len(DATA))
+        return blob_id
+
+    def repair(self, node_count=None):
+        for _ in range(3):
+            for keeper in self.keepers[:node_count]:
+                keeper.run()
+
+    def census(self, blob_id):
+        return take_census(self.nodes[0].own, self.cluster.members[0], [blob_id])[0]
+
+    def file_counts(self, blob_id):
+        """The number of the blob's files on each disk of each node."""
+        return [
+            [len(list(disk.rglob(f"{blob_id.hex()[:20]}*"))) for disk in node.disks]
+            for node in self.nodes
+        ]
+
+    def live_blob(self):
+        with self.log.index.snapshot() as snapshot:
+            ((blob_id, _),) = snapshot.scan(Table.BLOB_REFERENCES, b"", None, 9)
+        return blob_id
+
+    def unmount(self, node_number, disk_number):
+        node = self.nodes[node_number]
+        node.disks[disk_number].rename(node.directory / f"unmounted-{disk_number}")
+        assert disk_number in node.own.lost_devices()
+
+    def mount(self, node_number, disk_number, *, is_empty):
+        node = self.nodes[node_number]
+        (node.directory / f"unmounted-{disk_number}").rename(node.disks[disk_number])
+        if is_empty:
+            for path in list(node.disks[disk_number].rglob("b3" + "?" * 30)):
+                path.unlink()
+        node.marks.clear_all()
+        node.own._free_bytes.clear()
+        node.own.lost_devices()
+
+
+@contextmanager
+def running_store(root, disk_count=4, *, spare_node_count=0, policy=PER_DISK):
+    with running_cluster(root, 3 + spare_node_count, REDUNDANCY, disk_count=disk_count) as cluster:
+        yield Store(cluster, root, 3, policy)
+
+
+@pytest.fixture
+def store(tmp_path):
+    with running_store(tmp_path) as made:
+        yield made
+
+
+def test_an_acknowledged_write_has_one_fragment_on_each_disk(store):
+    blob_id = store.put()
+
+    assert coding_of(blob_id) == (8, 4)
+    assert store.file_counts(blob_id) == [[1] * 4] * 3
+    assert store.census(blob_id).count() == 12
+    (located,) = locate_blobs(store.cluster.members[0], store.nodes[0].own, [blob_id])
+    assert {(each.node, each.state) for each in located.holders} == {
+        (node.name, "present") for node in store.nodes
+    }
+
+
+def test_a_blob_survives_a_node(store):
+    blob_id = store.put()
+
+    store.nodes[2].stop()
+
+    assert read(store.cluster.blobs[0], blob_id) == DATA
+
+
+def test_a_blob_survives_four_disks(store):
+    blob_id = store.put()
+
+    for node_number, disk_number in (0, 0), (0, 3), (1, 1), (2, 2):
+        store.unmount(node_number, disk_number)
+
+    assert store.census(blob_id).spare_count == 0
+    assert all(read(blobs, blob_id) == DATA for blobs in store.cluster.blobs)
+
+
+def test_the_slots_are_listed_and_deleted_as_one_blob(store):
+    blob_ids, own = (
+        sorted(write(store.cluster.blobs[0], b"x" * 99) for _ in range(3)),
+        store.nodes[0].own,
+    )
+
+    assert [each for each, _ in own.list_ids(None, 9)] == blob_ids
+    assert [each for each, _ in own.list_ids(blob_ids[0], 1)] == blob_ids[1:2]
+    assert [blob_of(each) for each, _ in own.list_files(None, 99)] == sorted(blob_ids * 4)
+
+    store.cluster.blobs[0].delete(blob_ids[0])
+
+    wait_until(lambda: store.file_counts(blob_ids[0]) == [[0] * 4] * 3, description="the deletion")
+    assert store.census(blob_ids[1]).count() == 12
+
+
+def test_a_disk_never_gets_a_second_fragment(store):
+    blob_id, own = store.put(), store.nodes[1].own
+    store.unmount(1, 2)
+    (missing,) = (each for each in slot_ids(blob_id) if own.head_of(each, 0) is None)
+
+    assert not own.has_disk_for(missing)
+    with pytest.raises(NoFreeDiskError, match="Add or replace a disk"):
+        own.create_replica(missing, 1)
+
+
+@pytest.mark.parametrize("node_number", [0, 1])
+def test_writes_continue_before_a_lost_disk_is_known(store, node_number):
+    store.unmount(node_number, 2)
+
+    blob_id = store.put()
+
+    assert store.census(blob_id).count() == 11
+    assert max(map(max, store.file_counts(blob_id))) == 1
+
+
+def test_with_a_lost_disk_new_blobs_still_survive_a_node(store):
+    store.unmount(1, 2)
+    store.publish()
+
+    blob_id = store.put()
+
+    assert coding_of(blob_id) == (7, 4)
+    assert store.census(blob_id).count() == 11
+
+
+def test_with_a_node_down_new_blobs_are_replicated(store):
+    store.nodes[2].stop()
+    store.cluster.clients[0][1].mark_down(OSError("stopped"))
+
+    blob_id = store.put()
+
+    assert coding_of(blob_id) is None
+    assert store.census(blob_id).count() == 2
+
+
+def test_overload_does_not_reduce_the_redundancy_of_a_write(store, monkeypatch):
+    own = store.nodes[1].own
+    create_replica = own.create_replica
+
+    def refuse_one(file_id, size_bytes):
+        if file_id == slot_ids(file_id)[0]:
+            raise OverloadedError("too many requests are waiting")
+        return create_replica(file_id, size_bytes)
+
+    monkeypatch.setattr(own, "create_replica", refuse_one)
+
+    with pytest.raises(WriteQuorumError):
+        store.put()
+    wait_until(lambda: not any(n.own.list_ids(None, 1) for n in store.nodes), description="removal")
+
+
+def test_repair_waits_for_a_disk_and_then_fills_it(store):
+    blob_id = store.put()
+    store.unmount(1, 2)
+
+    store.repair()
+    assert store.keepers[1].repairer.holds() == [blob_holds.NO_FREE_DISK]
+    assert store.keepers[1].missing[0] == 1
+
+    store.mount(1, 2, is_empty=True)
+    store.repair()
+    assert store.file_counts(blob_id) == [[1] * 4] * 3
+    assert store.census(blob_id).count() == 12
+    assert store.keepers[1].missing[0] == 0
+
+
+def test_repair_uses_a_spare_disk(tmp_path):
+    with running_store(tmp_path, 5) as store:
+        blob_id = store.put()
+        store.unmount(1, store.file_counts(blob_id)[1].index(1))
+
+        store.repair()
+
+        assert sorted(store.file_counts(blob_id)[1]) == [0, 1, 1, 1, 1]
+        assert store.census(blob_id).count() == 12
+
+
+def test_repair_rebuilds_a_whole_node(store):
+    blob_id = store.put()
+    store.nodes[2].own.delete(blob_id)
+
+    store.repair()
+
+    assert store.file_counts(blob_id) == [[1] * 4] * 3
+    store.nodes[1].stop()
+    assert read(store.cluster.blobs[0], blob_id) == DATA
+
+
+def test_a_returning_disk_frees_the_disk_that_stood_in_for_it(store):
+    blob_id, own = store.put(), store.nodes[1].own
+    first, second = (own.holder_of(each) for each in slot_ids(blob_id)[:2])
+    store.unmount(1, first)
+    store.unmount(1, second)
+    store.mount(1, second, is_empty=True)
+    store.repair()
+    assert own.holder_of(slot_ids(blob_id)[0]) == second
+
+    store.mount(1, first, is_empty=False)
+    store.repair()
+    assert store.census(blob_id).count() == 12
+
+    store.unmount(1, first)
+    assert store.census(blob_id).count() == 11, "two files on one disk count once"
+
+
+def test_a_failed_disk_gets_no_fragments(store):
+    store.nodes[0].marks.set_flag(3, DeviceFlag.FAILED, "disk-3", "a sync failed")
+
+    assert store.nodes[0].own.disk_counts() == (4, 3)
+    assert store.file_counts(store.put())[0] == [1, 1, 1, 0]
+
+
+def test_the_scrubber_finds_a_damaged_slot_and_repair_replaces_it(store):
+    blob_id, node, index = store.put(), store.nodes[1], store.log.index
+    file_id = slot_ids(blob_id)[2]
+    damage(node, file_id, 70_000)
+
+    def scrub():
+        return scrub_blobs(index, node.own, ScrubCursor(0), HeldBlobs(index, node.own.list_files))
+
+    assert [each.blob_id for each in scrub().findings] == [file_id]
+    store.keepers[1].repairer.queue_replacement(file_id)
+    store.repair()
+
+    assert (scrub().findings, scrub().blob_count) == ([], 4)
+    assert store.file_counts(blob_id) == [[1] * 4] * 3
+
+
+def test_a_new_node_takes_one_fragment_from_each_node(tmp_path):
+    with running_store(tmp_path, spare_node_count=1) as store:
+        blob_id = store.put()
+
+        store.publish(4)
+        store.repair()
+        store.repair()
+
+        assert list(map(sum, store.file_counts(blob_id))) == [3] * 4
+        assert store.census(blob_id).count() == 12
+        assert read(store.cluster.blobs[3], blob_id) == DATA
+
+
+def test_a_cluster_converts_its_blobs_and_converts_them_back(tmp_path):
+    with running_store(tmp_path, policy=PER_NODE) as store:
+        replicated = store.put()
+        wait_until(lambda: store.census(replicated).count() == 3, description="three replicas")
+        store.publish()
+        members = store.cluster.members[0]
+        widening = WideningPolicy(
+            members, REDUNDANCY, FakeClock(), 0, lambda: DiskUsage(0, 1 << 40)
+        )
+        widening.has_capacity = lambda **_: True
+
+        refit(store.cluster, store.log, widening=widening)
+        coded = store.live_blob()
+        assert store.file_counts(coded) == [[1] * 4] * 3
+        assert read(store.cluster.blobs[1], coded) == DATA
+
+        store.publish(policy=PER_NODE)
+        refit(store.cluster, store.log)
+        assert coding_of(store.live_blob()) is None
+        assert store.census(store.live_blob()).count() == 3
+        assert read(store.cluster.blobs[2], store.live_blob()) == DATA
+        wait_until(lambda: store.census(coded).count() == 0, description="garbage collection")

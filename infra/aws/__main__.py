@@ -15,7 +15,7 @@ import pulumi
 import pulumi_aws as aws
 from firewall import create_rules
 from load_balancer import create_load_balancer, uses_tls
-from machines import Machine, attach_disk, create_instance, prepare_machine
+from machines import Machine, attach_disks, create_instance, prepare_machine
 from network import Network, create_network
 from peering import connect_regions
 from resizing import RollingResize
@@ -92,8 +92,8 @@ def _create_instances(
     instances, addresses = {}, {}
     for name, machine in machines.items():
         instance, restarted = resize.declare(name, partial(create_instance, machine, settings))
-        attachment = attach_disk(machine, instance)
-        usable = pulumi.Output.all(machine.public.public_ip, attachment.id, restarted)
+        attached = [attachment.id for attachment in attach_disks(machine, instance)]
+        usable = pulumi.Output.all(machine.public.public_ip, *attached, restarted)
         instances[name] = instance
         addresses[name] = replace(
             machine.address,

@@ -1,7 +1,8 @@
-"""Creates an EC2 instance for each host, with a disk and IP addresses that outlive the instance."""
+"""Creates an EC2 instance for each host, with disks and IP addresses that outlive the instance."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 from dataclasses import dataclass
@@ -17,16 +18,30 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from network import Network
     from settings import AwsSettings
 
     from rucket_platform.topology import Host, Node, Topology
+
+DEVICES_TAG = "rucket:devices"
+"""The tag that identifies the mount points of an instance with several disks."""
 
 _DEBIAN_OWNER_ID = "136693071363"
 _MOUNT_POINT = re.compile(r"(/[A-Za-z0-9_.-]+)+")
 _USER_ID = "900"
 # Only cloud-init needs the instance metadata service, so Rucket is denied access to it.
 _NO_METADATA = "[Service]\nIPAddressDeny=169.254.169.254 fd00:ec2::254\n"
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    """The EBS volume of a device. `name` is the name of its resources."""
+
+    name: str
+    mount_point: str
+    volume: aws.ebs.Volume
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,9 +52,8 @@ class Machine:
     network: Network
     instance_type: str
     architecture: str
-    mount_point: str
     key: aws.kms.Key
-    disk: aws.ebs.Volume
+    disks: tuple[Disk, ...]
     interface: aws.ec2.NetworkInterface
     public: aws.ec2.Eip
     host_key: tls.PrivateKey
@@ -50,34 +64,47 @@ class Machine:
         public_key = self.host_key.public_key_openssh.apply(str.strip)
         return HostAddress(self.public.public_ip, self.interface.private_ip, public_key)
 
+    @property
+    def devices_tag(self) -> str | None:
+        """The value of `DEVICES_TAG`. It is a checksum, because a tag's length is limited."""
+        if len(self.disks) == 1:
+            return None
+        mount_points = " ".join(disk.mount_point for disk in self.disks)
+        return hashlib.sha256(mount_points.encode()).hexdigest()[:16]
+
 
 def prepare_machine(
     node: Node, topology: Topology, network: Network, settings: AwsSettings, key: aws.kms.Key
 ) -> Machine:
-    """Create the disk, the addresses and the SSH key of a node's host.
+    """Create the disks, the addresses and the SSH key of a node's host.
 
     Raises:
-        TopologyError: The node's device is not a valid mount point.
+        TopologyError: A device of the node is not a valid mount point.
     """
-    host, mount_point = topology.host_of(node), node.devices[0].path
-    if not _MOUNT_POINT.fullmatch(mount_point):
-        raise TopologyError(
-            f"hosts.{host.name}",
-            f"the node's device {mount_point!r} is not a valid mount point. Use an absolute path "
-            "such as /mnt/rucket.",
-        )
+    host = topology.host_of(node)
     zone, region = zone_of(host), network.site.region_override
-    disk = aws.ebs.Volume(
-        host.name,
-        region=region,
-        availability_zone=zone,
-        size=settings.disk_gib,
-        type="gp3",
-        encrypted=True,
-        kms_key_id=key.arn,
-        tags={"Name": host.name},
-        opts=pulumi.ResourceOptions(protect=topology.data is DataRemoval.KEEP),
-    )
+    disks: list[Disk] = []
+    for device in node.devices:
+        if not _MOUNT_POINT.fullmatch(device.path):
+            raise TopologyError(
+                f"hosts.{host.name}",
+                f"the node's device {device.path!r} is not a valid mount point. Use an absolute "
+                "path such as /mnt/rucket.",
+            )
+        # A position in the name would move a volume to another path when the list changes.
+        name = f"{host.name}{device.path}" if disks else host.name
+        volume = aws.ebs.Volume(
+            name,
+            region=region,
+            availability_zone=zone,
+            size=settings.disk_gib,
+            type="gp3",
+            encrypted=True,
+            kms_key_id=key.arn,
+            tags={"Name": name},
+            opts=pulumi.ResourceOptions(protect=topology.data is DataRemoval.KEEP),
+        )
+        disks.append(Disk(name, device.path, volume))
     # The interface and the Elastic IP are permanent, so a replacement instance keeps its addresses.
     interface = aws.ec2.NetworkInterface(
         host.name,
@@ -99,9 +126,8 @@ def prepare_machine(
         network=network,
         instance_type=instance_type,
         architecture="arm64" if "arm64" in described.supported_architectures else "x86_64",
-        mount_point=mount_point,
         key=key,
-        disk=disk,
+        disks=tuple(disks),
         interface=interface,
         public=public,
         host_key=tls.PrivateKey(host.name, algorithm="ED25519"),
@@ -112,6 +138,8 @@ def create_instance(
     machine: Machine, settings: AwsSettings, turn: pulumi.Output[Any]
 ) -> aws.ec2.Instance:
     """Create or update a host's instance once the output `turn` has resolved."""
+    mount_points = [disk.mount_point for disk in machine.disks]
+    devices_tag = {} if machine.devices_tag is None else {DEVICES_TAG: machine.devices_tag}
     return aws.ec2.Instance(
         machine.host.name,
         region=machine.network.site.region_override,
@@ -121,15 +149,18 @@ def create_instance(
         root_block_device={"encrypted": True, "kms_key_id": machine.key.arn, "volume_type": "gp3"},
         metadata_options={"http_tokens": "required", "http_put_response_hop_limit": 1},
         user_data=pulumi.Output.all(
-            volume_id=machine.disk.id,
+            volume_ids=[disk.volume.id for disk in machine.disks],
             private=machine.host_key.private_key_openssh,
             public=machine.host_key.public_key_openssh,
         ).apply(
             lambda values: user_data(
-                mount_point=machine.mount_point, ssh_public_key=settings.ssh_public_key, **values
+                volume_ids=dict(zip(mount_points, values["volume_ids"], strict=True)),
+                private=values["private"],
+                public=values["public"],
+                ssh_public_key=settings.ssh_public_key,
             )
         ),
-        tags={"Name": machine.host.name},
+        tags={"Name": machine.host.name, **devices_tag},
         opts=pulumi.ResourceOptions(
             # A newer image or changed user data must not stop a running node.
             ignore_changes=["ami", "userData"],
@@ -141,16 +172,19 @@ def create_instance(
     )
 
 
-def attach_disk(machine: Machine, instance: aws.ec2.Instance) -> aws.ec2.VolumeAttachment:
-    """Attach a host's data volume to its instance."""
-    return aws.ec2.VolumeAttachment(
-        machine.host.name,
-        region=machine.network.site.region_override,
-        device_name="/dev/sdf",
-        instance_id=instance.id,
-        volume_id=machine.disk.id,
-        stop_instance_before_detaching=True,
-    )
+def attach_disks(machine: Machine, instance: aws.ec2.Instance) -> list[aws.ec2.VolumeAttachment]:
+    """Attach a host's data volumes to its instance."""
+    return [
+        aws.ec2.VolumeAttachment(
+            disk.name,
+            region=machine.network.site.region_override,
+            device_name=f"/dev/sd{chr(ord('f') + position)}",
+            instance_id=instance.id,
+            volume_id=disk.volume.id,
+            stop_instance_before_detaching=True,
+        )
+        for position, disk in enumerate(machine.disks)
+    ]
 
 
 def _image(machine: Machine) -> str:
@@ -171,21 +205,25 @@ def _image(machine: Machine) -> str:
 
 
 def user_data(
-    *, volume_id: str, private: str, public: str, mount_point: str, ssh_public_key: str
+    *, volume_ids: Mapping[str, str], private: str, public: str, ssh_public_key: str
 ) -> str:
-    """Return the cloud-init configuration, which mounts the disk before SSH logins are possible.
+    """Return the cloud-init configuration, which mounts the disks before SSH logins are possible.
 
     Nothing is downloaded at boot. An empty disk is formatted, and the file system grows with the
     volume.
+
+    Args:
+        volume_ids: The ID of the volume for each mount point.
     """
-    device = f"/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume_id.replace('-', '')}"
     options = "noatime,nofail,x-systemd.makefs,x-systemd.growfs,x-systemd.device-timeout=10min"
-    mount = (
-        f"grep -q ' {mount_point} ' /etc/fstab || "
-        f"echo '{device} {mount_point} ext4 {options} 0 2' >> /etc/fstab\n"
-        f"systemctl daemon-reload\n"
-        f"systemctl start {mount_point}\n"
-    )
+    mount = ""
+    for mount_point, volume_id in volume_ids.items():
+        device = f"/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume_id.replace('-', '')}"
+        mount += (
+            f"grep -q ' {mount_point} ' /etc/fstab || "
+            f"echo '{device} {mount_point} ext4 {options} 0 2' >> /etc/fstab\n"
+        )
+    mount += f"systemctl daemon-reload\nsystemctl start {' '.join(volume_ids)}\n"
     user = {
         "name": "rucket",
         # A fixed UID keeps file ownership valid when the disk moves to another instance.

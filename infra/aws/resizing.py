@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pulumi
 import pulumi_aws as aws
+from machines import DEVICES_TAG
 
 from rucket_platform.components.host_address import with_addresses
 from rucket_platform.errors import SubstrateError
@@ -90,7 +91,10 @@ async def _run(wait: Callable[[], _Result]) -> _Result:
 
 
 def _must_stop(machine: Machine) -> pulumi.Output[bool]:
-    """Return whether the machine has a running instance of another type."""
+    """Return whether the machine has a running instance of another type.
+
+    The output fails if the existing instance cannot be changed as planned.
+    """
     region = machine.network.site.region_override
     found = aws.ec2.get_instances_output(
         region=region,
@@ -101,6 +105,14 @@ def _must_stop(machine: Machine) -> pulumi.Output[bool]:
     )
 
     def compare(live: aws.ec2.GetInstanceResult) -> pulumi.Input[bool]:
+        # Only a new instance mounts new volumes, and detaching a volume stops its instance.
+        if (live.tags or {}).get(DEVICES_TAG) != machine.devices_tag:
+            raise pulumi.RunError(
+                f"the devices of host {machine.host.name} cannot change, because its instance "
+                "mounts only the volumes that it was created with. No instance was stopped, and "
+                "no volume was deleted. Restore the previous value of `devices`, add a node with "
+                "the new devices on a new host, and then remove the old node."
+            )
         if live.instance_type == machine.instance_type:
             return False
         described = aws.ec2.get_instance_type_output(

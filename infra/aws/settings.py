@@ -62,7 +62,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
         outgoing: The external destinations that nodes may connect to.
         instance_type: The default EC2 instance type.
         instance_types: Instance type overrides by host name.
-        disk_gib: The size of each node's disk.
+        disk_gib: The size of each disk.
         certificate: The ARN of a TLS certificate in AWS Certificate Manager.
         on_call: The ARNs of users and roles that may assume the role for restarting machines.
         cross_zone: Whether each zone of the load balancer also routes to nodes in other zones.

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 _ZONE = re.compile(r"(?P<region>[a-z-]+-\d+)[a-z0-9-]*[a-z]")
 _CERTIFICATE_REGION = re.compile(r"arn:[a-z-]+:acm:([a-z0-9-]+):")
 _DEFAULT_OCTET = 20
+_VOLUME_COUNT_MAX = 16
 # A region's position determines its default network, so new entries must go at the end.
 _AWS_REGIONS = (
     *("us-east-1", "us-east-2", "us-west-1", "us-west-2", "ca-central-1", "ca-west-1"),
@@ -156,11 +157,12 @@ def _plan_site(
     region: Region, path: str, topology: Topology, settings: AwsSettings, default_region: str | None
 ) -> Site:
     for position, node in enumerate(region.nodes):
-        if len(node.devices) > 1:
+        if len(node.devices) > _VOLUME_COUNT_MAX:
             raise TopologyError(
                 f"{path}.nodes[{position}].devices",
-                f"the node has {len(node.devices)} devices, but the AWS template creates only one "
-                "EBS volume per node. Declare one device, and increase `disk_gib` for more space.",
+                f"the node has {len(node.devices)} devices, but the AWS template creates at most "
+                f"{_VOLUME_COUNT_MAX} EBS volumes per node. Declare fewer devices, and increase "
+                "`disk_gib` for more space.",
             )
     aws_region, *others = sorted({_aws_region_of(topology.host_of(one)) for one in region.nodes})
     if others:

@@ -40,6 +40,28 @@ def test_a_program_that_drops_its_deployment_removes_nothing_until_the_region_is
 
 
 @pytest.mark.long
+def test_a_local_node_fills_drains_and_erases_its_devices(project: Project) -> None:
+    eu = region("eu", buckets=_BUCKETS)
+    devices = [{"path": "data", "weight": 0}, {"path": "disk-2"}, {"path": "disk-3"}]
+    eu["nodes"][0]["devices"] = devices
+    project.declare({"data": "delete", "regions": [eu]})
+    project.run("up")
+    directory, body = project.node_directory("eu", "eu-1"), os.urandom(2 << 20)
+    for number in range(4):
+        project.s3("eu").put_object(Bucket="photos", Key=str(number), Body=body)
+    assert len(list(directory.glob("disk-*/files/*/*"))) == 4
+
+    devices.pop()
+    project.declare({"data": "delete", "regions": [eu]})
+    project.run("up")
+
+    assert list(directory.glob("disk-3/files/*/*")) == []
+    assert project.s3("eu").get_object(Bucket="photos", Key="0")["Body"].read() == body
+    project.run("down")
+    assert [each for each in directory.rglob("*") if each.is_file()] == []
+
+
+@pytest.mark.long
 def test_edits_that_would_lose_a_region_change_nothing(project: Project) -> None:
     eu, us = region("eu", buckets=_BUCKETS), region("us")
     project.declare({"data": "delete", "regions": [eu, us]})

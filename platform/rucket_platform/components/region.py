@@ -31,6 +31,7 @@ from rucket_platform.provider.resources import (
     UserKeysArgs,
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_settings
+from rucket_platform.settings_file.device_section import device_settings
 from rucket_platform.settings_file.geo_section import GEO, geo_address, region_addresses
 from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
@@ -185,6 +186,9 @@ class Region(pulumi.ComponentResource):
     def _create_node(self, node: topology.Node) -> Node | HostNode:
         args = self._args
         directory = args.directory / node.name
+        sections = self._sections(node)
+        if devices := device_settings(node, str(directory)):
+            sections["storage"] = {**args.region.settings_of(node).get("storage", {}), **devices}
         return Node(
             f"{self._name}-{node.name}",
             NodeArgs(
@@ -202,7 +206,7 @@ class Region(pulumi.ComponentResource):
                 data_dir=str(directory / node.devices[0].path),
                 access_key_id=self._credentials.access_key_id,
                 secret_access_key=self._credentials.secret_access_key,
-                sections=self._sections(node),
+                sections=sections,
                 data=args.data.value,
                 start_timeout_s=args.start_timeout_s,
                 owner=args.owner,

@@ -1,24 +1,29 @@
-"""Builds the `storage.devices` setting in `rucket.toml` for a node that runs on a host."""
+"""Builds the `storage.devices` setting in `rucket.toml` from the devices of a node."""
 
 from __future__ import annotations
 
 import posixpath
 from typing import TYPE_CHECKING, Any
 
+from rucket_platform.topology.model import DATA_DIRECTORY
+
 if TYPE_CHECKING:
     from rucket_platform.topology import Device, Node
 
 
-def device_settings(node: Node) -> dict[str, list[dict[str, Any]]]:
+def device_settings(node: Node, directory: str = DATA_DIRECTORY) -> dict[str, list[dict[str, Any]]]:
     """Return the keys to add to the node's `[storage]` section.
 
     The first device is the data directory. The server stores that device's blobs in the `blobs`
     subdirectory, and writes new blobs there only if `storage.devices` lists the subdirectory. The
     setting is omitted for a single device without options.
+
+    Args:
+        directory: The node's own directory, at which relative paths start.
     """
     first, *additional = node.devices
-    devices = [_table(first, posixpath.join(first.path_on_host, "blobs"))]
-    devices += [_table(device, device.path_on_host) for device in additional]
+    devices = [_table(first, posixpath.join(directory, first.path, "blobs"))]
+    devices += [_table(device, posixpath.join(directory, device.path)) for device in additional]
     return {"devices": devices} if additional or len(devices[0]) > 1 else {}
 
 

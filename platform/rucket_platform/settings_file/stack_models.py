@@ -65,13 +65,13 @@ class Device(Section):
     `/var/lib/rucket` on a host."""
     weight: Number | None = None
     """The device's share of new blobs relative to the node's other devices. The default is 1, and
-    0 means no new blobs. Hosts only."""
+    0 means no new blobs."""
     storage_classes: Sequence[_StorageClass] = ()
     """The storage classes to store on this device. By default, the device stores every class that
-    no other device lists. Hosts only.
+    no other device lists.
     """
     draining: Flag = False
-    """Move this device's blobs to the node's other devices. Hosts only."""
+    """Move this device's blobs to the node's other devices."""
     allow_root_disk: Flag = False
     """Allow the directory to be on the root file system. Otherwise, Rucket may assume that the
     directory's disk is not mounted and refuse to start the node. Hosts only.
@@ -109,7 +109,8 @@ class Node(Section):
     """
     devices: Sequence[Device] = Field(default_factory=lambda: (Device(path="data"),))
     """Where the node stores data. The first device is the data directory, which also holds the
-    metadata. Only a node on a host can have several. The default is one device, `data`."""
+    metadata. A node in a local container has only one device, without options. The default is one
+    device, `data`."""
     settings: Settings = Field(default_factory=dict, repr=False)
     """Sections of `rucket.toml` for this node. They override the region's settings key by key."""
 

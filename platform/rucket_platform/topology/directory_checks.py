@@ -1,4 +1,4 @@
-"""Checks that no data directory is used twice on this machine."""
+"""Checks that no data directory or device is used twice on this machine."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def check_directories(topology: Topology) -> None:
-    """Reject a data directory that two local nodes would share.
+    """Reject a directory that two local nodes would share.
 
     Nodes on hosts need no check, because each host runs only one node.
     """
@@ -21,12 +21,16 @@ def check_directories(topology: Topology) -> None:
         for position, node in enumerate(region.nodes):
             if node.host is not None:
                 continue
-            node_path, path = f"regions[{region_position}].nodes[{position}]", node.devices[0].path
-            # A relative path starts at the node's own directory.
-            directory = posixpath.normpath(posixpath.join(region.name, node.name, path))
-            if owners.setdefault(directory, node_path) != node_path:
-                raise TopologyError(
-                    f"{node_path}.devices[0].path",
-                    f"{path!r} is also the data directory of {owners[directory]}. Give each node "
-                    "its own directory.",
+            for index, device in enumerate(node.devices):
+                node_path = f"regions[{region_position}].nodes[{position}]"
+                # A relative path starts at the node's own directory.
+                directory = posixpath.normpath(posixpath.join(region.name, node.name, device.path))
+                if directory in owners:
+                    raise TopologyError(
+                        f"{node_path}.devices[{index}].path",
+                        f"{device.path!r} is also {owners[directory]}. Give each node its own "
+                        "directory.",
+                    )
+                owners[directory] = (
+                    f"{'a device' if index else 'the data directory'} of {node_path}"
                 )

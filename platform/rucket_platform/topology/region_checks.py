@@ -11,7 +11,6 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.topology.model import (
     MEMBER_COUNT_MIN,
     CanonicalIdOf,
-    Device,
 )
 from rucket_platform.topology.setting_checks import check_settings
 from rucket_platform.topology.value_checks import (
@@ -74,22 +73,16 @@ def _check_node(node: Node, path: str, *, is_cluster: bool) -> None:
 def _check_devices(node: Node, path: str) -> None:
     if not node.devices:
         raise TopologyError(path, "the list of devices is empty. Declare at least one device")
-    if len(node.devices) > 1 and node.host is None:
-        raise TopologyError(
-            path,
-            f"{len(node.devices)} devices are declared, but multiple devices require `substrate: "
-            "hosts`. Declare a single device as the node's data directory",
-        )
     directories: list[PurePosixPath] = []
     for position, device in enumerate(node.devices):
         field_path = f"{path}[{position}].path"
         if not device.path:
             raise TopologyError(field_path, "the value must not be empty")
         check_path(device.path, field_path)
-        if node.host is None and device != Device(device.path):
+        if node.host is None and device.allow_root_disk:
             raise TopologyError(
-                f"{path}[{position}]",
-                "this entry supports only `path`. Other device options require `substrate: hosts`",
+                f"{path}[{position}].allow_root_disk",
+                "this field requires `substrate: hosts`. Remove the field",
             )
         if device.weight is not None and not 0 <= device.weight <= _WEIGHT_MAX:
             raise TopologyError(

@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 REGION_WIDE_SETTINGS = {
     "auth": ("issuers", "sealing_key"),
-    "cluster": ("copies", "fragments", "out_after_s", "placement", "repair_fill_max"),
+    "cluster": (
+        *("copies", "fragments", "fragments_per"),
+        *("out_after_s", "placement", "repair_fill_max"),
+    ),
     "database": ("url",),
     "notifications": ("amqp", "kafka", "webhook"),
     # The endpoint sends PROXY protocol headers to all nodes of a region or to none.

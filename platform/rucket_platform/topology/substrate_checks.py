@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import TopologyError
 from rucket_platform.topology.model import (
     SECRET_SETTINGS,
+    Device,
 )
 from rucket_platform.topology.setting_checks import settings_in
 from rucket_platform.topology.value_checks import (
@@ -35,6 +36,14 @@ def check_containers(topology: Topology) -> None:
                 "could use them too. Remove the `credentials` field, and Rucket will generate "
                 "random credentials.",
             )
+        for number, node in enumerate(region.nodes):
+            if node.host is None and node.devices != (Device(node.devices[0].path),):
+                raise TopologyError(
+                    f"{path}.nodes[{number}].devices",
+                    "a local container has only one device, which supports only `path`. For "
+                    "several devices or their options, use `substrate: processes` or "
+                    "`substrate: hosts`.",
+                )
         for field_path, section, key, value in settings_in(region, path):
             tables = value if isinstance(value, list) else []
             references_file = any(

@@ -3,7 +3,7 @@
 The argument is a JSON object with these fields:
 
 - `config`: the configuration in the stack file.
-- `instances`: the type and state of the instances that already exist, by host name.
+- `instances`: the type, state and optional tags of the existing instances, by host name.
 - `unsafe_hosts`: the hosts whose nodes fail `ok-to-stop`.
 - `preview`: whether the run is a preview.
 
@@ -105,8 +105,8 @@ class Cloud(Engine):
                 )
                 return {"ids": [host] if is_found else []}
         assert self._is_in(arguments["instance_id"], arguments)
-        instance_type, state = self._instances[arguments["instance_id"]]
-        return {"instance_type": instance_type, "instance_state": state}
+        instance_type, state, *tags = self._instances[arguments["instance_id"]]
+        return {"instance_type": instance_type, "instance_state": state, "tags": dict(*tags)}
 
     def _is_in(self, host, arguments):
         return self.given[f"NetworkInterface {host}"].get("region") == arguments.get("region")

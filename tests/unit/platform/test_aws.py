@@ -155,6 +155,36 @@ def test_a_machine_mounts_its_disk_and_has_its_key_before_anybody_logs_in() -> N
     assert config["ssh_authorized_keys"] == [SETTINGS["ssh_public_key"]]
 
 
+def with_devices(*paths: str) -> dict[str, Any]:
+    """Return the released stack file with these devices on every node."""
+    (region,) = RELEASED["config"]["rucket:topology"]["regions"]
+    nodes = [node | {"devices": [{"path": path} for path in paths]} for node in region["nodes"]]
+    return stack_config(RELEASED["config"], regions=[region | {"nodes": nodes}])
+
+
+def test_each_device_gets_a_volume_and_a_running_instance_keeps_its_volumes() -> None:
+    config = with_devices("/mnt/rucket", "/mnt/b", "/mnt/c")
+    given = run_program(config)["given"]
+
+    names = ("eu-a", "eu-a/mnt/b", "eu-a/mnt/c")
+    attachments = [given[f"VolumeAttachment {name}"] for name in names]
+    assert [each["device_name"] for each in attachments] == ["/dev/sdf", "/dev/sdg", "/dev/sdh"]
+    assert [each["volume_id"] for each in attachments] == [f"Volume-{name}" for name in names]
+    assert given["Volume eu-a"] == as_it_stands()["given"]["Volume eu-a"]
+    assert given["Volume eu-a/mnt/c"]["encrypted"]
+    script = json.loads(given["Instance eu-a"]["user_data"].partition("\n")[2])["bootcmd"][0][2]
+    assert "_Volumeeua/mnt/c /mnt/c ext4" in script
+    assert script.endswith("systemctl start /mnt/rucket /mnt/b /mnt/c\n")
+    devices = given["HostNode eu-eu-1"]["sections"]["storage"]["devices"]
+    assert [each["path"] for each in devices] == ["/mnt/rucket/blobs", "/mnt/b", "/mnt/c"]
+
+    instances = {"eu-a": ("m7g.large", "running", given["Instance eu-a"]["tags"])}
+    assert not run_program(config, instances=instances).get("error")
+    refused = run_program(with_devices("/mnt/rucket"), instances=instances)
+    assert "the devices of host eu-a cannot change" in refused["error"]
+    assert "apply eu-a" not in refused["events"]
+
+
 def balanced(answer: dict[str, Any]) -> tuple[str, int, str, str, str]:
     """How clients speak, and with what the load balancer does."""
     listener, group = (answer["given"][f"{kind} rucket"] for kind in ("Listener", "TargetGroup"))
@@ -285,10 +315,13 @@ def plan(monkeypatch):
             {
                 "hosts": [{"name": "a", "location": "zone=eu-central-1a"}],
                 "regions": [
-                    {"name": "eu", "nodes": [NODE | {"devices": [{"path": "/a"}, {"path": "/b"}]}]}
+                    {
+                        "name": "eu",
+                        "nodes": [NODE | {"devices": [{"path": f"/{n}"} for n in range(17)]}],
+                    }
                 ],
             },
-            "regions[0].nodes[0].devices: the node has 2 devices",
+            "regions[0].nodes[0].devices: the node has 17 devices",
         ),
         ({}, {"endpoint": {"port": 443, "hosts": ["eu-a"]}}, "endpoint: this field cannot be set"),
         (

@@ -79,7 +79,21 @@ def test_a_single_device_adds_nothing_to_the_configuration():
             "overlaps",
         ),
         (on_host(devices=[{"path": "/a", "draining": True}]), f"{NODE}.devices", "draining"),
-        (node(devices=[{"path": "/a", "weight": 2}]), f"{NODE}.devices[0]", "substrate: hosts"),
+        (
+            contained(**node(devices=[{"path": "/a", "weight": 2}])),
+            f"{NODE}.devices",
+            "only `path`",
+        ),
+        (
+            node(devices=[{"path": "/a", "allow_root_disk": True}]),
+            f"{NODE}.devices[0].allow_root_disk",
+            "substrate: hosts",
+        ),
+        (
+            node(settings={"cluster": {"fragments_per": "disk"}}),
+            f"{NODE}.settings.cluster.fragments_per",
+            "same on all nodes",
+        ),
         (
             node(settings={"server": {"bind": "x"}}),
             f"{NODE}.settings.server.bind",

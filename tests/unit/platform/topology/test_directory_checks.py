@@ -24,3 +24,11 @@ def test_a_directory_that_two_local_nodes_share_is_refused(path: str) -> None:
 
 def test_equal_relative_paths_are_separate_directories() -> None:
     assert len(read_topology(_stack("data", "data")).regions) == 2
+
+
+def test_a_further_device_that_another_local_node_uses_is_refused() -> None:
+    stack = _stack("data", "/mnt/a")
+    stack["regions"][0]["nodes"][0]["devices"].append({"path": "/mnt/a"})
+
+    with pytest.raises(TopologyError, match=r"also a device of regions\[0\]"):
+        read_topology(stack)

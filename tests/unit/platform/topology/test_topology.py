@@ -265,9 +265,9 @@ def test_members_may_talk_elsewhere() -> None:
             id="endpoint-of-independent-regions",
         ),
         pytest.param(
-            node(devices=[{"path": "a"}, {"path": "b"}]),
+            node(devices=[{"path": "a"}, {"path": "b"}]) | {"substrate": "containers"},
             "regions[0].nodes[0].devices",
-            "Declare a single",
+            "only one device",
             id="two-devices",
         ),
         pytest.param(node(devices=[]), "regions[0].nodes[0].devices", "is empty", id="no-device"),

@@ -20,7 +20,8 @@ _MS_PER_S = 1000
 DEVICES_MAX: Final = 255
 
 
-def _absolute(path: Path) -> Path:
+def absolute_path(path: Path) -> Path:
+    """Validates a configured path, and makes it absolute without following links."""
     if "\0" in str(path):
         raise ValueError("a path must not contain null characters")
     absolute = os.path.abspath(path)  # noqa: PTH100 -- Path.resolve would follow links
@@ -163,7 +164,7 @@ class DeviceSettings(Section):
         draining: stop writing new blobs to the device and move its blobs to other devices.
     """
 
-    path: Annotated[Path, AfterValidator(_absolute)]
+    path: Annotated[Path, AfterValidator(absolute_path)]
     weight: float = Field(default=1.0, ge=0, le=1_000_000)
     storage_classes: tuple[Annotated[str, AfterValidator(_storage_class)], ...] = ()
     draining: bool = False
@@ -242,7 +243,7 @@ class StorageSettings(Section):
             that Rucket reports as protected.
     """
 
-    data_dir: Annotated[Path, AfterValidator(_absolute)] = Field(
+    data_dir: Annotated[Path, AfterValidator(absolute_path)] = Field(
         default=Path("data"), validate_default=True
     )
     devices: tuple[DeviceSettings, ...] = Field(default=(), max_length=DEVICES_MAX)

@@ -91,7 +91,7 @@ def run_child(spec: ChildSpec, supervisor_pipe: int) -> ExitCode:
         code = exit_code_of(error)
         _log.critical(str(error), kind=type(error).__name__)
         if code is not ExitCode.OPERATING_ERROR:
-            _notify(supervisor_pipe, REFUSED + b" ".join(str(error).encode().split()))
+            notify_supervisor(supervisor_pipe, REFUSED + b" ".join(str(error).encode().split()))
         return code
     except Exception:  # noqa: BLE001 -- the top-level handler of the process
         _log.critical("the process is exiting because of an unexpected error", exc_info=True)
@@ -105,7 +105,9 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(STOP_SIGNAL, stop.set)
     loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
-    await main(spec.settings, spec.row_versions, stop, lambda: _notify(supervisor_pipe, READY))
+    await main(
+        spec.settings, spec.row_versions, stop, lambda: notify_supervisor(supervisor_pipe, READY)
+    )
 
 
 def _ignore_sigterm() -> None:
@@ -122,6 +124,7 @@ def _redirect_standard_streams() -> None:
     os.dup2(2, 1)
 
 
-def _notify(supervisor_pipe: int, line: bytes) -> None:
+def notify_supervisor(supervisor_pipe: int, line: bytes) -> None:
+    """Sends a line of the protocol in `rucket.daemon.handshake`."""
     with contextlib.suppress(BrokenPipeError):  # the supervisor died, and SIGKILL will follow
         os.write(supervisor_pipe, line + b"\n")

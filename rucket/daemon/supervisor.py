@@ -54,7 +54,7 @@ ROLE_MODULES: Final = {
 CONSOLE_MODULE: Final = "rucket.daemon.console"
 """The console process is a gateway with its own module, which is imported only if it is needed."""
 
-_LAZY_MODULES: Final = ("pyeclib.ec_iface",)
+LAZY_MODULES: Final = ("pyeclib.ec_iface",)
 """Libraries that the children would otherwise each import during a request."""
 
 START_ATTEMPTS_MAX: Final = 5
@@ -98,7 +98,7 @@ class Supervisor:
         ]
         if settings.console.enabled:
             specs.append(replace(specs[1], module=CONSOLE_MODULE, name="console"))
-        self._modules = [*(spec.module for spec in specs), *_LAZY_MODULES]
+        self._modules = [*(spec.module for spec in specs), *LAZY_MODULES]
         self._slots = [ProcessSlot(spec, lock_descriptor) for spec in specs]
         self._node = self._slots[0]
         self._selector = selectors.DefaultSelector()
@@ -120,7 +120,7 @@ class Supervisor:
         with ExitStack() as stack:
             stack.callback(self._selector.close)
             stack.callback(self._kill_all)
-            signals = _receive_signals(stack)
+            signals = receive_signals(stack)
             self._selector.register(signals, selectors.EVENT_READ, None)
             prepare_children(self._modules)
             while not self._advance():
@@ -246,7 +246,7 @@ class Supervisor:
             slot.signal(signal.SIGKILL)
 
 
-def _receive_signals(stack: ExitStack) -> socket.socket:
+def receive_signals(stack: ExitStack) -> socket.socket:
     """Routes signal numbers to a socket, using no-op handlers.
 
     Once `stack` is closed, further signals are ignored, because the process is about to exit.

@@ -103,6 +103,17 @@ class HttpServer:
             backlog=_BACKLOG,
             reuse_port=True,
         )
+        return self.listen_on(sock, tls, proxies, refusals)
+
+    def listen_on(
+        self,
+        sock: socket.socket,
+        tls: ssl.SSLContext | None = None,
+        proxies: Sequence[Network] = (),
+        refusals: EarlyRefusals | None = None,
+    ) -> tuple[str, int]:
+        """Like `listen`, but takes ownership of a socket that is already bound."""
+        sock.listen(_BACKLOG)
         sock.settimeout(0)
         address = sock.getsockname()
         is_plain = tls is None and not proxies

@@ -82,6 +82,7 @@ _WITHOUT_BLOB_FILES = (
     "backup/cluster_backup.py",
     "datadir/damaged_metadata.py",
     "daemon/index_repair.py",
+    "daemon/machine/disk_set.py",
     "recovery/accept_index.py",
     "recovery/database/move_out.py",
     "recovery/database/stopped_node.py",

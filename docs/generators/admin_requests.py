@@ -273,7 +273,11 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
     "Devices and jobs": [
         (
             "GET /_admin/v1/devices",
-            "Returns this node's `devices` with their state and free space.",
+            (
+                "Returns this node's `devices` with their state and free space. A machine with "
+                "parity returns the devices of all its nodes, each with its `node`, and lists "
+                "the `unchecked_nodes` that are down."
+            ),
             None,
         ),
         (

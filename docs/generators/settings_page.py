@@ -62,6 +62,10 @@ path = "/mnt/nvme0/rucket"
 path = "/mnt/archive/rucket"
 storage_classes = ["STANDARD_IA", "GLACIER_IR"]
 """,
+    "machine": """\
+[machine]
+disks = ["/mnt/disk1", "/mnt/disk2", "/mnt/disk3", "/mnt/disk4"]
+""",
     "storage.sync": """\
 [storage.sync]
 metadata = "periodic"

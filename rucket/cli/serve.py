@@ -9,9 +9,12 @@ import typer
 
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
+from rucket.daemon.machine.start import check_machine_start, run_machine
 from rucket.daemon.server import run_server
 from rucket.daemon.start_checks import check_start
 from rucket.daemon.version import VERSION
+from rucket.datadir.machine_disks import format_paths
+from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
@@ -154,15 +157,23 @@ def serve(
 
 def start_or_check(settings: Settings, *, check: bool) -> None:
     """Runs a server until it stops, or only checks whether a server could start."""
+    if (settings.machine.convert or settings.machine.peer_bind) and not settings.machine.disks:
+        raise ConfigurationError(
+            "machine.convert and machine.peer_bind apply only to a store with parity. Set "
+            "machine.disks, or remove these settings"
+        )
     if check:
         configure_logging("warning", pretty=True, process="check")
-        is_running = check_start(settings)
-        state = (
-            f"a server {'is running' if is_running else 'can start'} on {settings.storage.data_dir}"
-        )
+        is_running = (check_machine_start if settings.machine.disks else check_start)(settings)
+        state = f"a server {'is running' if is_running else 'can start'} on {_data_paths(settings)}"
         typer.echo(f"the settings are valid; {state}")
         return
-    raise typer.Exit(run_server(settings, lambda: _print_banner(settings)))
+    run = run_machine if settings.machine.disks else run_server
+    raise typer.Exit(run(settings, lambda: _print_banner(settings)))
+
+
+def _data_paths(settings: Settings) -> str:
+    return format_paths(settings.machine.disks or [settings.storage.data_dir])
 
 
 def _print_banner(settings: Settings) -> None:
@@ -188,7 +199,7 @@ Rucket {VERSION} is ready.
   web console        {console}
   metrics            {metrics}
   region             {server.region}
-  data               {settings.storage.data_dir}
+  data               {_data_paths(settings)}
   root user          {credentials}
 
   try                aws --endpoint-url {server.endpoint} s3 ls

@@ -21,6 +21,7 @@ from pydantic import SecretStr, ValidationError
 from rucket.config import minio_cluster
 from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.declare import BucketDeclaration
+from rucket.config.parity import with_parity
 from rucket.config.settings import (
     DEFAULT_SECRET_ACCESS_KEY,
     SECRET_LENGTH_MIN,
@@ -196,12 +197,14 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     else:
         drives = _Drives(_directories(words))
     directories = drives.directories
-    storage = _node_storage(directories) if drives.defaults else _storage(directories, warnings)
+    storage = _node_storage(directories) if drives.defaults else _storage(directories)
     sources.append(("the data directories", storage))
     settings = _with_credentials(_load(sources, drives), credentials, warnings)
+    if not drives.defaults:
+        settings = with_parity(settings, directories) or _without_parity(
+            settings, directories, warnings
+        )
     settings = _with_buckets(settings, variables, warnings)
-    if len(directories) > 1 and not drives.defaults:
-        settings = _with_redundancy_warning(settings)
     if ignored := sorted(
         name for name in {*variables.values, *environment} - variables.used if _is_minio(name)
     ):
@@ -429,21 +432,25 @@ def _expand_ranges(word: str, limit: int = _DIRECTORY_COUNT_MAX) -> list[str]:
     return [f"{word[: found.start()]}{n:0{width}}{tail}" for n in numbers for tail in tails]
 
 
-def _storage(directories: Sequence[Path], warnings: list[str]) -> Values:
+def _storage(directories: Sequence[Path]) -> Values:
     if len(directories) <= 1:
         return {"storage": {"data_dir": directories[0] if directories else None}}
     first = directories[0]
-    warnings.append(
-        f"Objects are spread over {len(directories)} directories without redundancy, and {first} "
-        "holds all metadata. Unlike MinIO, a single Rucket server does not use erasure coding. To "
-        "survive the loss of a disk, use RAID or a cluster."
-    )
     devices = [{"path": path} for path in (first / "blobs", *directories[1:])]
     return {"storage": {"data_dir": first, "devices": devices}}
 
 
-def _with_redundancy_warning(settings: Settings) -> Settings:
-    """Changes only the default, so that the settings file can acknowledge the problem too."""
+def _without_parity(
+    settings: Settings, directories: Sequence[Path], warnings: list[str]
+) -> Settings:
+    """Reports several directories as a problem, unless the settings acknowledge it."""
+    if len(directories) <= 1:
+        return settings
+    warnings.append(
+        f"Objects are spread over {len(directories)} directories without redundancy, and "
+        f"{directories[0]} holds all metadata. Only a new store on 3 to 16 empty directories on "
+        "separate disks gets parity. To convert this store, see docs/guides/one-machine.md."
+    )
     if "warn_without_redundancy" in settings.storage.model_fields_set:
         return settings
     storage = settings.storage.model_copy(update={"warn_without_redundancy": True})
@@ -685,7 +692,8 @@ def _load(sources: list[tuple[str, Values]], drives: _Drives) -> Settings:
 # --- Buckets
 def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]) -> Settings:
     """Declares the default buckets and a bucket for each empty subdirectory."""
-    _check_directories(settings)
+    if not settings.machine.disks:  # A store with parity also starts with a failed disk.
+        _check_directories(settings)
     buckets = {bucket.name: bucket for bucket in settings.declare.buckets}
     for bucket in _default_buckets(variables.get("MINIO_DEFAULT_BUCKETS")):
         is_new = buckets.setdefault(bucket.name, bucket) is bucket
@@ -722,6 +730,7 @@ def _directory_buckets(settings: Settings, warnings: list[str]) -> Iterator[Buck
     devices.append(Path(settings.backup.target))
     for path in sorted(data_dir.iterdir()) if data_dir.is_dir() else ():
         is_in_use = any(each.is_relative_to(path.absolute()) for each in devices)
+        is_in_use |= bool(settings.machine.disks and layout.DEVICE.subdirectory(path.name))
         if is_in_use or layout.DATA_DIRECTORY.subdirectory(path.name):
             continue
         try:

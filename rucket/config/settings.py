@@ -31,6 +31,7 @@ from rucket.config.default_sizes import (
 )
 from rucket.config.events import EventSettings
 from rucket.config.geo import GeoSettings
+from rucket.config.machine import MachineSettings
 from rucket.config.notifications import NotificationSettings
 from rucket.config.oidc import IssuerSettings
 from rucket.config.outbound import OutboundSettings
@@ -512,6 +513,7 @@ class Settings(BaseSettings):
 
     server: ServerSettings = Field(default_factory=ServerSettings)
     storage: StorageSettings = Field(default_factory=StorageSettings)
+    machine: MachineSettings = Field(default_factory=MachineSettings)
     auth: AuthSettings = Field(default_factory=AuthSettings)
     console: ConsoleSettings = Field(default_factory=ConsoleSettings)
     metrics: MetricsSettings = Field(default_factory=MetricsSettings)
@@ -599,6 +601,22 @@ class Settings(BaseSettings):
         if not self.storage.sync.is_always:
             raise ValueError("storage.sync is not supported in a cluster: remove the setting")
         return self
+
+    @model_validator(mode="after")
+    def _check_machine(self) -> Self:
+        conflict = "storage.devices" if self.storage.devices else self.parity_conflict
+        if self.machine.disks and conflict:
+            raise ValueError(
+                f"machine.disks cannot be combined with {conflict}. Remove one setting"
+            )
+        return self
+
+    @property
+    def parity_conflict(self) -> str:
+        """Names a setting that one machine with parity does not support, if there is one."""
+        if self.cluster.is_enabled:
+            return "cluster.peers or cluster.discover"
+        return "" if self.storage.sync.is_always else "storage.sync"
 
     @model_validator(mode="after")
     def _check_geo(self) -> Self:

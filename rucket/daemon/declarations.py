@@ -78,9 +78,9 @@ class StartupDeclarations:
         """On a standalone server, delays listening until the declarations are applied.
 
         Most Compose files wait for liveness or for an open port, and not for readiness. A server
-        with peers does not wait, because applying the declarations may require the peers.
+        with peers on other machines does not wait, because the declarations may need those peers.
         """
-        if settings.cluster.is_enabled or settings.geo.is_enabled:
+        if (settings.cluster.is_enabled and not settings.machine.disks) or settings.geo.is_enabled:
             return
         deadline_s = context.clock.monotonic_s() + _LISTEN_DELAY_S_MAX
         while not (self.allows_readiness() or stop.is_set()):

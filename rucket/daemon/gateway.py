@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from rucket.daemon.clock_watch import confirm_by_clients
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.membership.cluster_nodes import follow_nodes
+from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.telemetry.request_tracing import build_request_tracing
 from rucket.daemon.tls_certificate import wait_for_certificate, watch_certificate
@@ -140,20 +141,25 @@ async def main(
         region_server = await serve_regions(settings, parts.context, application, tracing)
     await DECLARATIONS.delay_listening(settings, parts.context, stop)
     address = settings.server.bind_address if build_console is None else settings.console_address
-    await server.listen(
-        address.host,
-        address.port,
+    options = (
         None if certificate is None else certificate.context,
         tuple(map(ip_network, settings.server.proxy_networks)),
         s3_application.early_refusals if build_console is None else None,
     )
+    if listener := await SIBLINGS.await_listener(parts.context, stop):
+        server.listen_on(listener, *options)
+    else:
+        await server.listen(address.host, address.port, *options)
     if certificate is not None:
         renewal = watch_certificate(certificate, server, parts.tasks)
         background.append(spawn(renewal, "certificate"))
     notify_ready()
     await stop.wait()
     parts.context.singleton(LiveEvents).close()
+    drained_by_s = parts.context.clock.monotonic_s() + settings.server.gateway_drain_timeout_s
+    SIBLINGS.stop_listening()
     await server.stop(settings.server.gateway_drain_timeout_s)
+    await SIBLINGS.await_drained(parts.context, drained_by_s)
     if region_server is not None:
         await region_server.stop(settings.server.gateway_drain_timeout_s)
     if blob_server is not None:

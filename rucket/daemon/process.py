@@ -14,6 +14,7 @@ import os
 import signal
 import sys
 import traceback
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.config.settings import ENVIRONMENT_PREFIX
@@ -25,9 +26,10 @@ from rucket.daemon.process_control import (
     keep_freed_memory,
     scrub_environment,
 )
+from rucket.daemon.siblings import SIBLINGS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Collection, Iterable
 
     from rucket.daemon.child import ChildSpec
 
@@ -65,12 +67,12 @@ def tune_memory() -> None:
     gc.set_threshold(*_COLLECTOR_THRESHOLDS)
 
 
-class ChildProcess:
-    """A forked server process.
+class ForkedProcess:
+    """A forked process.
 
     Args:
-        held_descriptor: a descriptor that stays open for the life of the child. This is the data
-            directory lock, which is therefore held until the last process exits.
+        main: runs in the child, and receives the pipe through which the child reports.
+        held_descriptors: the descriptors that stay open for the life of the child.
 
     Attributes:
         output_descriptor: becomes readable when the child reports something or exits.
@@ -80,7 +82,7 @@ class ChildProcess:
         OSError: the system lacks the resources for another process.
     """
 
-    def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
+    def __init__(self, main: Callable[[int], ExitCode], held_descriptors: Collection[int]) -> None:
         supervisor_pid = os.getpid()
         self.output_descriptor, supervisor_pipe = os.pipe()
         # Block signals until the child has reset its handlers. Otherwise, a signal to the child
@@ -89,7 +91,7 @@ class ChildProcess:
         try:
             self.pid = os.fork()
             if self.pid == 0:
-                _child_main(spec, supervisor_pid, mask, supervisor_pipe, held_descriptor)
+                _child_main(main, supervisor_pid, mask, supervisor_pipe, held_descriptors)
         except OSError:
             os.close(self.output_descriptor)
             raise
@@ -137,20 +139,32 @@ class ChildProcess:
         os.close(self.output_descriptor)
 
 
+class ChildProcess(ForkedProcess):
+    """A forked server process.
+
+    Args:
+        held_descriptor: a descriptor that stays open for the life of the child. This is the data
+            directory lock, which is therefore held until the last process exits.
+    """
+
+    def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
+        super().__init__(partial(run_child, spec), {held_descriptor, *SIBLINGS.descriptors})
+
+
 def _child_main(
-    spec: ChildSpec,
+    main: Callable[[int], ExitCode],
     supervisor_pid: int,
     signal_mask: set[int | signal.Signals],
     supervisor_pipe: int,
-    held_descriptor: int,
+    held_descriptors: Collection[int],
 ) -> NoReturn:
     """Runs the child after the fork and exits without returning to the caller."""
     code = ExitCode.OPERATING_ERROR
     try:
         exit_with_parent(supervisor_pid)
         signal.pthread_sigmask(signal.SIG_SETMASK, signal_mask)
-        close_descriptors_except({0, 1, 2, supervisor_pipe, held_descriptor})
-        code = run_child(spec, supervisor_pipe)
+        close_descriptors_except({0, 1, 2, supervisor_pipe, *held_descriptors})
+        code = main(supervisor_pipe)
     except BaseException:  # noqa: BLE001 -- the top-level handler of the process
         traceback.print_exc()
     finally:

@@ -17,6 +17,7 @@ from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import with_members, write_members
 from rucket.daemon.preflight import check_addresses, check_member_addresses, register_master_key
+from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.start_checks import check_data, check_machine
 from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
@@ -76,7 +77,7 @@ def run_server(
 
         def announce() -> None:
             _log.info(
-                "ready",
+                "node is ready" if SIBLINGS.exist else "ready",
                 version=VERSION,
                 endpoint=settings.server.endpoint,
                 data_dir=str(settings.storage.data_dir),
@@ -109,7 +110,7 @@ def _prepare_index_directory(index_path: str) -> None:
 def _repair_metadata(settings: Settings) -> bool:
     """Performs the repairs that a child process has requested. Returns whether there were any."""
     directory, disk = settings.storage.directory, OsDisk()
-    with _exit_on_signals():
+    with exit_on_signals():
         repair = IndexRepair(directory, disk, is_member=settings.cluster.is_enabled)
         is_rebuilt = repair.rebuild_if_requested()
         is_set_aside = set_damage_aside(directory, disk)
@@ -124,15 +125,16 @@ def _check_data_and_addresses(settings: Settings) -> Settings:
     Returns the settings, updated to include those nodes.
     """
     check_data(settings)
-    check_addresses(settings)
-    with _exit_on_signals():
+    if not settings.machine.disks:  # The machine's supervisor has checked the shared ports.
+        check_addresses(settings)
+    with exit_on_signals():
         settings = with_members(settings, SystemClock(), time.sleep)
     check_member_addresses(settings)
     return settings
 
 
 @contextmanager
-def _exit_on_signals() -> Iterator[None]:
+def exit_on_signals() -> Iterator[None]:
     """Makes SIGTERM and SIGINT exit this process while it has no children.
 
     Explicit handlers are needed because the process may be PID 1 in a container, and the kernel

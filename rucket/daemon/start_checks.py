@@ -27,6 +27,7 @@ from rucket.daemon.wiring.replicated_log import shared_sealing_key
 from rucket.datadir.access import check_mounts, is_in_use, refuse_minio_data
 from rucket.datadir.cluster_membership import check_standalone
 from rucket.datadir.data_directory import LOCK_NAME
+from rucket.datadir.machine_disks import refuse_machine_disk
 from rucket.datadir.ownership import check_ownership
 from rucket.devices.node_devices import check_node_devices
 from rucket.disk.file_system_probe import check_file_system
@@ -55,6 +56,8 @@ def check_machine(settings: Settings) -> Settings:
     if not os.path.lexists(settings.storage.data_dir / LOCK_NAME):
         for path in (settings.storage.data_dir, *(each.path for each in settings.storage.devices)):
             refuse_minio_data(path)
+    if not (settings.machine.disks or settings.cluster.is_enabled):
+        refuse_machine_disk(settings.storage.data_dir)
     check_mounts(settings.storage.data_dir, [str(each.path) for each in settings.storage.devices])
     check_file_system(str(settings.storage.data_dir), holds_index=True)
     for device in settings.storage.devices:
@@ -99,7 +102,8 @@ def check_start(settings: Settings) -> bool:
         build_finder(settings.cluster)
     if is_in_use(settings.storage.data_dir):
         return True
-    check_addresses(settings)
+    if not settings.machine.disks:  # The machine's supervisor checks the shared ports.
+        check_addresses(settings)
     if not settings.cluster.discover:
         check_member_addresses(settings)
     return False

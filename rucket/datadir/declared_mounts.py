@@ -113,6 +113,18 @@ def mount_point_of(disk: Disk, path: str, resolve: Callable[[str], str]) -> str:
     return next((each for each in _path_and_ancestors(resolve(path)) if each in mounted), "/")
 
 
+def location_in_file_system(disk: Disk, resolved_path: str) -> str:
+    """Returns a path relative to the root of the file system that contains, or would contain, it.
+
+    The result looks through bind mounts. It is ``/`` if a whole file system is mounted at the path.
+    """
+    entries = [line.split(" ") for line in _read(disk, MOUNTINFO).split("\n") if line]
+    roots = {_unescaped(fields[4]): _unescaped(fields[3]) for fields in entries}
+    point = next((each for each in _path_and_ancestors(resolved_path) if each in roots), "/")
+    relative_path = posixpath.relpath(resolved_path, point)
+    return posixpath.normpath(posixpath.join(roots.get(point, "/"), relative_path))
+
+
 def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> DeclaredMount | None:
     """Returns the declared mount for `path` if it is not mounted, and None otherwise.
 

@@ -160,6 +160,13 @@ DATA_DIRECTORY: Final = Layout(
     },
 )
 
+# --- A disk of one machine with parity
+
+MACHINE_DISK: Final = Layout(
+    _replaceable(r"machine\.json") + "|replace",
+    {"node_data": DATA_DIRECTORY, "blobs_[1-9][0-9]?_[1-9][0-9]{0,5}": DEVICE},
+)
+
 # --- Backups
 
 BACKUP_SMALL_FILES: Final = Layout(_replaceable(rf"(?:rucket\.json|{KEYS.files})(?:-{_hex(8)})?"))

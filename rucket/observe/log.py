@@ -57,6 +57,7 @@ _LEVELS: Final = {
 }
 _COLORS: Final = {"warning": "\x1b[33m", "error": "\x1b[31m", "critical": "\x1b[1;31m"}
 _process_names: list[str] = []
+_process_scopes: list[str] = []
 _COLOR_END: Final = "\x1b[0m"
 
 
@@ -71,7 +72,12 @@ def get_logger(name: str) -> Logger:
 
 def process_name() -> str:
     """Returns the process name used in log lines (``gateway-0``), or an empty string if unset."""
-    return _process_names[-1] if _process_names else ""
+    return "/".join([*_process_scopes, *_process_names[-1:]])
+
+
+def set_process_scope(scope: str) -> None:
+    """Prefixes the names of this process and its children, as in ``node-1/gateway-0``."""
+    _process_scopes[:] = [scope]
 
 
 def set_process_name(process: str) -> None:

@@ -118,8 +118,8 @@ RUNBOOKS: Final = {
         "declare its data permanently lost.",
     ),
     "RucketDevicesUnprotected": _runbook(
-        "devices.md#one-node-per-disk",
-        "To survive a disk failure, run one node per disk, or put the directories on RAID.",
+        "one-machine.md#giving-an-existing-store-parity",
+        "To survive a disk failure, give the store parity, or put the directories on RAID.",
         "If the disks are already redundant or you accept the risk, set "
         "`RUCKET__STORAGE__WARN_WITHOUT_REDUNDANCY=false` and restart the server.",
     ),

@@ -93,6 +93,10 @@ class HealthChecks:
             return False
         return await self._is_database_read_only() or await self._accepts_commands()
 
+    async def has_caught_up(self) -> bool:
+        """Returns whether this node has applied all acknowledged writes."""
+        return await self._barrier.passes()
+
     async def can_read(self) -> bool:
         """Returns whether this node can serve consistent reads."""
         return self._is_configured() and await self._barrier.passes() and await self._can_look_up()

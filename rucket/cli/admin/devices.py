@@ -68,7 +68,11 @@ def list_devices(
         "FREE GiB": lambda each: f"{each['free_bytes'] / _GIB:.1f}",
         "PATH": "path",
     }
+    if "unchecked_nodes" in response:  # The server is a machine with parity.
+        columns = {"NODE": "node", **columns}
     print_table(response["devices"], columns)
+    for node in response.get("unchecked_nodes", ()):
+        typer.echo(f"{node} has not reported its devices. See the server's log.", err=True)
 
 
 @app.command("forget", help=_FORGET_HELP, epilog=_FORGET_EPILOG)

@@ -598,6 +598,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
             for issuer in settings.auth.issuers
         },
         sealing_key=settings.auth.sealing_key_bytes or directory.read_sealing_key(),
+        is_machine_node=bool(settings.machine.disks),
         node_checksum_key=_checksum_key(settings.cluster.secret),
         region_checksum_key=_checksum_key(settings.geo.secret),
         version=VERSION,

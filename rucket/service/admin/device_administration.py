@@ -63,6 +63,11 @@ async def forget_device(context: ServiceContext, number: int) -> None:
 
 
 async def _require_lost(context: ServiceContext, number: int) -> None:
+    if context.settings.is_machine_node:
+        raise InvalidRequest(
+            "A machine with parity replaces its disks without this command. Mount an empty disk "
+            "at the old path, and follow the server's log."
+        )
     views = {view.number: view for view in await list_devices(context)}
     if number not in views:
         raise InvalidArgument(f"There is no device {number}.")

@@ -29,6 +29,7 @@ from rucket.service.admin import (
     job_administration,
     master_keys,
 )
+from rucket.service.admin.machine_devices import list_machine_devices
 from rucket.service.admin.name_search import search_account_names
 from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.object_location import locate_object
@@ -324,6 +325,8 @@ class AdminApi:
         return json_response(await bucket_administration.ignore_acls(self._context, name))
 
     async def _devices(self, _request: Request) -> Response:
+        if self._context.settings.is_machine_node:
+            return json_response(await list_machine_devices(self._context))
         return json_response({"devices": await device_administration.list_devices(self._context)})
 
     async def _device(self, request: Request) -> Response:

@@ -6,7 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.datadir.declared_mounts import missing_mount, refuse_missing_mount
+from rucket.datadir.declared_mounts import (
+    location_in_file_system,
+    missing_mount,
+    refuse_missing_mount,
+)
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DataDirectoryError
 
@@ -148,3 +152,19 @@ def test_a_refusal_names_path_file_and_remedy(machine: Machine) -> None:
         refuse_missing_mount(machine, "storage.data_dir", "/mnt/away/x", str)
     with pytest.raises(DataDirectoryError, match=r"--now 'srv-unit\.mount'"):
         refuse_missing_mount(machine, "storage.devices", "/srv/unit", str)
+
+
+@pytest.mark.parametrize(
+    ("path", "location"),
+    [
+        ("/mnt/there", "/"),
+        ("/mnt/there/rucket", "/rucket"),
+        ("/srv/music/new", "/music/new"),
+        ("/mnt/away", "/mnt/away"),
+        ("/srv/photos", "/empty"),
+    ],
+)
+def test_the_location_of_a_path_looks_through_bind_mounts(
+    machine: Machine, path: str, location: str
+) -> None:
+    assert location_in_file_system(machine, path) == location

@@ -1,0 +1,1 @@
+"""Runs the nodes of one machine as a single server with parity."""

@@ -1,0 +1,180 @@
+"""The children of a machine's supervisor: a supervisor for each node, and the metrics endpoint."""
+
+from __future__ import annotations
+
+import signal
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rucket.daemon.child import notify_supervisor
+from rucket.daemon.handshake import READY, REFUSED, ExitCode, exit_code_of
+from rucket.daemon.machine.addresses import bind_shared
+from rucket.daemon.machine.metrics import MachineMetrics
+from rucket.daemon.machine.node_settings import forget_replaced_devices, node_settings
+from rucket.daemon.process import ForkedProcess
+from rucket.daemon.process_control import name_process
+from rucket.daemon.process_slot import EARLY_EXIT_S, describe_exit
+from rucket.daemon.server import run_server
+from rucket.daemon.shutdown import KILL_WAIT_S
+from rucket.daemon.siblings import SIBLINGS, stop_listening
+from rucket.model.errors import OperatingError
+from rucket.observe.log import set_process_name, set_process_scope
+from rucket.observe.metrics_server import serve_metrics
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable, Collection, Mapping
+
+    from rucket.config.settings import Settings
+    from rucket.daemon.machine.addresses import NodeAddresses
+    from rucket.daemon.machine.node_settings import NodePlan
+    from rucket.daemon.siblings import DrainBarrier
+    from rucket.datadir.machine_disks import Store
+    from rucket.model.bind_address import BindAddress
+
+_RESTART_DELAY_S_MAX: Final = 15.0
+
+
+class Child:
+    """A place in which the machine's supervisor runs and restarts a process.
+
+    Attributes:
+        failure: why the last process ended, until another process has become ready.
+        start_at: the earliest time for the next start, on the monotonic clock.
+        kill_at: when a process that was asked to stop is killed or, after that, abandoned.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.process: ForkedProcess | None = None
+        self.is_ready = False
+        self.failure = ""
+        self.start_at = 0.0
+        self.kill_at: float | None = None
+        self.is_killed = False
+        self._refusal = ""
+        self._started_at = self._delay_s = 0.0
+
+    def fork(
+        self, main: Callable[[Callable[[], None]], ExitCode], now: float, held: Collection[int] = ()
+    ) -> None:
+        """Runs `main` in a new process, with a function that reports that the process is ready.
+
+        Raises:
+            OSError: the system lacks the resources for another process.
+        """
+        self._started_at, self._refusal = now, ""
+        self.process = ForkedProcess(partial(_run, self.name, main), held)
+
+    def read_reports(self) -> None:
+        """Reads what the process has reported."""
+        for line in () if self.process is None else self.process.read_lines():
+            if line == READY:
+                self.is_ready, self.failure = True, ""
+            elif line.startswith(REFUSED):
+                self._refusal = line.removeprefix(REFUSED).decode(errors="replace")
+
+    def stop(self, now: float, timeout_s: float) -> None:
+        """Asks the process to stop, unless it is already stopping."""
+        if self.process is not None and self.kill_at is None:
+            self.kill_at = now + timeout_s
+            self.process.send_signal(signal.SIGTERM)
+
+    def kill(self, now: float) -> None:
+        """Kills the process, and thereby all of its children."""
+        if self.process is not None and not self.is_killed:
+            self.is_killed, self.kill_at = True, now + KILL_WAIT_S
+            self.process.send_signal(signal.SIGKILL)
+
+    def record_exit(self, now: float, code: int) -> None:
+        """Records that the process has exited or was abandoned, and schedules the next start."""
+        if self.process is not None:
+            self.process.close()
+        if self.kill_at is None:
+            self.failure = self._refusal or f"it ended with {describe_exit(code)}"
+            is_early = not self.is_ready or now - self._started_at < EARLY_EXIT_S
+            self._delay_s = min(2 * self._delay_s + 1, _RESTART_DELAY_S_MAX) if is_early else 0.0
+            self.start_at = now + self._delay_s
+        self.process, self.is_ready, self.kill_at, self.is_killed = None, False, None, False
+
+
+class Node(Child):
+    """The place of a node.
+
+    Args:
+        gateways: the position in `barrier` and the address of each gateway, by its name.
+
+    Attributes:
+        plan: what the node was last started with.
+    """
+
+    def __init__(
+        self, name: str, gateways: Mapping[str, tuple[int, BindAddress]], barrier: DrainBarrier
+    ) -> None:
+        super().__init__(name)
+        self.plan: NodePlan | None = None
+        self._gateways = gateways
+        self._barrier = barrier
+        self._listeners: dict[str, tuple[int, socket.socket]] = {}
+
+    def start(
+        self, settings: Settings, store: Store, plan: NodePlan, addresses: NodeAddresses, now: float
+    ) -> None:
+        """Starts the node's supervisor.
+
+        Raises:
+            OSError: the system lacks the resources for another process.
+        """
+
+        def main(notify_ready: Callable[[], None]) -> ExitCode:
+            set_process_scope(self.name)
+            SIBLINGS.prepare(self._listeners, self._barrier)
+            forget_replaced_devices(plan)
+            metrics = addresses.metrics[self.name]
+            own = node_settings(settings, store, plan, addresses.peers, metrics)
+            return run_server(own, notify_ready)
+
+        self.plan = plan
+        for name, (position, address) in self._gateways.items():
+            self._listeners[name] = position, bind_shared(address)
+        self.fork(main, now, [each.fileno() for _, each in self._listeners.values()])
+
+    def kill(self, now: float) -> None:
+        """See `Child.kill`. Clients are sent to the other nodes at once."""
+        super().kill(now)
+        self._close_listeners()
+
+    def record_exit(self, now: float, code: int) -> None:
+        """See `Child.record_exit`."""
+        super().record_exit(now, code)
+        self._close_listeners()
+
+    def _close_listeners(self) -> None:
+        while self._listeners:
+            _, (position, listener) = self._listeners.popitem()
+            self._barrier.set_serving(position, is_serving=False)
+            stop_listening(listener)
+            listener.close()
+
+
+def serve_machine_metrics(
+    address: BindAddress, instances: Mapping[str, BindAddress], notify_ready: Callable[[], None]
+) -> ExitCode:
+    """Serves the metrics of all nodes until the process is terminated."""
+    set_process_name("metrics")
+    serve_metrics(address.host, address.port, [MachineMetrics(instances)])
+    notify_ready()
+    while True:
+        signal.pause()
+
+
+def _run(name: str, main: Callable[[Callable[[], None]], ExitCode], pipe: int) -> ExitCode:
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    name_process(f"of-{name}")
+    try:
+        return main(lambda: notify_supervisor(pipe, READY))
+    except (OperatingError, OSError) as error:
+        notify_supervisor(pipe, REFUSED + b" ".join(str(error).encode(errors="replace").split()))
+        return (
+            exit_code_of(error) if isinstance(error, OperatingError) else ExitCode.OPERATING_ERROR
+        )

@@ -1,0 +1,175 @@
+"""Derives the settings of each node from the settings of its machine."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pydantic import PrivateAttr, SecretStr
+from typing_extensions import override
+
+from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates the annotation
+from rucket.cluster.machine_layout import layout_for
+from rucket.cluster.placement import FragmentsPer
+from rucket.config.cluster import ClusterSettings
+from rucket.config.storage import DeviceSettings
+from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.os_disk import OsDisk
+from rucket.model import layout
+from rucket.model.errors import DataDirectoryError
+from rucket.store.blobs.device_preparation import read_registry, record_forgotten
+from rucket.store.blobs.device_records import DeviceUse
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.cluster.blobs.replicated_blobs import Redundancy
+    from rucket.config.settings import Settings
+    from rucket.datadir.machine_disks import Store
+    from rucket.model.bind_address import BindAddress
+
+
+class MachineCluster(ClusterSettings):
+    """The ``[cluster]`` settings of a machine's node.
+
+    Three disks use a single parity fragment, which `cluster.fragments` does not accept.
+    """
+
+    _profile: Profile | None = PrivateAttr(None)
+
+    @classmethod
+    def of(
+        cls, configured: ClusterSettings, store: Store, name: str, peers: Mapping[str, BindAddress]
+    ) -> MachineCluster:
+        """Returns the settings of a node. Configured values take precedence over the layout."""
+        plan = layout_for(len(store.disks))
+        given = {key: getattr(configured, key) for key in configured.model_fields_set}
+        identity = {
+            "node_id": name,
+            "peers": tuple(f"{peer}={address}" for peer, address in peers.items()),
+            "secret": store.secret,
+        }
+        defaults = {
+            "level": plan.level,
+            "fragments_per": FragmentsPer.DISK,
+            "weight": len(plan.nodes[name]),
+        }
+        cluster = cls.model_validate({**defaults, **given, **identity})
+        cluster._profile = None if "fragments" in given else plan.profile  # noqa: SLF001
+        return cluster
+
+    @property
+    @override
+    def redundancy(self) -> Redundancy:
+        configured = super().redundancy
+        return replace(configured, fragments=self._profile or configured.fragments)
+
+
+@dataclass(frozen=True, slots=True)
+class NodePlan:
+    """What a node runs with. A running node is restarted when its plan changes.
+
+    Attributes:
+        devices: the blob directory on each of the node's disks that is present.
+        absent: the name of the blob directory on each of its other disks.
+    """
+
+    name: str
+    data_dir: Path
+    devices: tuple[Path, ...]
+    absent: tuple[str, ...]
+
+
+def plan_node(store: Store, name: str, paths: Mapping[int, Path]) -> NodePlan | None:
+    """Returns the plan for a node, or None if the disk with its metadata is not in `paths`."""
+    numbers = layout_for(len(store.disks)).nodes[name]
+    if numbers[0] not in paths:
+        return None
+    return NodePlan(
+        name,
+        store.data_dir(numbers[0], paths[numbers[0]]),
+        tuple(store.device(each, paths[each]) for each in numbers if each in paths),
+        tuple(store.device(each, Path()).name for each in numbers if each not in paths),
+    )
+
+
+def worker_count(settings: Settings, store: Store, name: str) -> int:
+    """Returns a node's share of the gateway processes. Every node needs at least one."""
+    names = list(layout_for(len(store.disks)).nodes)
+    return max(1, len(range(names.index(name), settings.server.workers, len(names))))
+
+
+def node_settings(
+    settings: Settings,
+    store: Store,
+    plan: NodePlan,
+    peers: Mapping[str, BindAddress],
+    metrics: BindAddress,
+) -> Settings:
+    """Returns the settings of a node. This call reads the node's data directory.
+
+    Raises:
+        OperatingError: the node cannot start with these disks.
+    """
+    storage = {"data_dir": plan.data_dir, "devices": _devices(plan)}
+    sealing_key = settings.auth.sealing_key
+    if sealing_key is None and store.sealing_key:
+        sealing_key = SecretStr(store.sealing_key)
+    workers = worker_count(settings, store, plan.name)
+    return settings.model_copy(
+        update={
+            "server": settings.server.model_copy(update={"workers": workers}),
+            "storage": settings.storage.model_copy(update=storage),
+            "auth": settings.auth.model_copy(update={"sealing_key": sealing_key}),
+            "metrics": settings.metrics.model_copy(
+                update={"bind": metrics.host, "port": metrics.port}
+            ),
+            "cluster": MachineCluster.of(settings.cluster, store, plan.name, peers),
+        }
+    )
+
+
+def _devices(plan: NodePlan) -> tuple[DeviceSettings, ...]:
+    directory = DataDirectory(str(plan.data_dir), OsDisk())
+    known = {
+        Path(each.path): each
+        for each in read_registry(directory.disk, directory.devices)
+        if each.device_id and each.use is not DeviceUse.REMOVED
+    }
+    # A registered device counts as lost. Any other path would be initialized, even if unmounted.
+    lost = [path for path in known if path.name in plan.absent]
+    if plan.absent and not known:
+        raise DataDirectoryError(
+            f"{plan.name} has a new disk for its metadata, but its second disk is missing. Mount "
+            "or replace that disk too"
+        )
+    unconverted = [
+        path
+        for path, each in known.items()
+        if not _is_machine_device(path)
+        and path not in plan.devices
+        and each.use is not DeviceUse.DRAINED
+    ]
+    return (
+        *(DeviceSettings(path=path) for path in (*plan.devices, *lost)),
+        *(DeviceSettings(path=path, draining=True) for path in unconverted),
+    )
+
+
+def forget_replaced_devices(plan: NodePlan) -> None:
+    """Writes off the devices whose disks have been replaced, so that the node rebuilds their blobs.
+
+    Raises:
+        OperatingError: the device registry cannot be read or written.
+    """
+    directory = DataDirectory(str(plan.data_dir), OsDisk())
+    current = {*plan.absent, *(path.name for path in plan.devices)}
+    for device in read_registry(directory.disk, directory.devices):
+        path = Path(device.path)
+        if _is_machine_device(path) and path.name not in current and not device.is_forgotten:
+            record_forgotten(directory.disk, directory.devices, device.number)
+
+
+def _is_machine_device(path: Path) -> bool:
+    return layout.MACHINE_DISK.subdirectory(path.name) is layout.DEVICE

@@ -1,0 +1,240 @@
+"""The supervisor of a machine, which runs each node for as long as the node's first disk works.
+
+::
+
+    a node's first disk fails ───────────> the node is killed, and clients reach the other nodes
+    its second disk fails, or a disk
+    returns, moves or is replaced ───────> the node is restarted
+    a node exits ────────────────────────> it is restarted after a delay
+    too many nodes fail during startup ──> all stop, and the error is raised
+
+Each node has an ordinary `Supervisor`, which is forked from this process after all imports.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+from contextlib import ExitStack, suppress
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, Final
+
+from rucket.cluster.machine_layout import layout_for
+from rucket.daemon.handshake import ExitCode
+from rucket.daemon.machine.children import Child, Node, serve_machine_metrics
+from rucket.daemon.machine.node_settings import plan_node, worker_count
+from rucket.daemon.process_slot import exited_cleanly
+from rucket.daemon.shutdown import DUPLICATE_SIGNAL_S, KILL_WAIT_S
+from rucket.daemon.siblings import DrainBarrier
+from rucket.daemon.supervisor import receive_signals
+from rucket.model.errors import ConfigurationError, OperatingError
+from rucket.observe.log import get_logger
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from rucket.config.settings import Settings
+    from rucket.daemon.machine.addresses import NodeAddresses
+    from rucket.daemon.machine.disk_set import DiskSet
+    from rucket.datadir.machine_disks import DiskSurvey
+    from rucket.ports.clock import Clock
+
+POLL_INTERVAL_S: Final = 1.0
+_POLL_WAIT_S: Final = 0.2
+
+_log = get_logger(__name__)
+
+
+class MachineSupervisor:
+    """Runs the nodes of a machine.
+
+    Args:
+        announce: called once, when all nodes that can run are ready for the first time.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        clock: Clock,
+        survey: DiskSurvey,
+        disks: DiskSet,
+        addresses: NodeAddresses,
+        announce: Callable[[], None],
+    ) -> None:
+        self._settings = settings
+        self._clock = clock
+        self._survey = survey
+        self._disks = disks
+        self._addresses = addresses
+        self._announce: Callable[[], None] | None = announce
+        self._layout = layout_for(len(disks.store.disks))
+        self._barrier = DrainBarrier(settings.server.workers + 2 * len(self._layout.nodes))
+        positions = count()
+        self._nodes: list[Node] = []
+        for name in self._layout.nodes:
+            gateways = {
+                f"gateway-{number}": (next(positions), settings.server.bind_address)
+                for number in range(worker_count(settings, disks.store, name))
+            }
+            if settings.console.enabled:
+                gateways["console"] = next(positions), settings.console_address
+            self._nodes.append(Node(name, gateways, self._barrier))
+        self._metrics = [Child("metrics")] if settings.metrics.enabled else []
+        self._children = [*self._nodes, *self._metrics]
+        self._stop_timeout_s = settings.server.shutdown_timeout_s + KILL_WAIT_S
+        self._poll_at = 0.0
+        self._stopping_since: float | None = None
+        self._failure: OperatingError | None = None
+        self._had_unclean_exit = False
+
+    def run(self) -> ExitCode:
+        """Runs the machine until it receives a stop signal or fails to start.
+
+        Returns:
+            DRAINED, or OPERATING_ERROR if a process had to be killed.
+
+        Raises:
+            OperatingError: the machine cannot start.
+        """
+        with ExitStack() as stack:
+            for child in self._children:
+                stack.callback(child.kill, 0.0)
+            signals = receive_signals(stack)
+            while self._stopping_since is None or any(each.process for each in self._children):
+                if self._stopping_since is None:
+                    self._advance()
+                waiting = select.poll()
+                waiting.register(signals, select.POLLIN)
+                for child in self._children:
+                    if child.process is not None and not child.process.has_closed_pipe:
+                        waiting.register(child.process.output_descriptor, select.POLLIN)
+                waiting.poll(POLL_INTERVAL_S * 1000)
+                with suppress(BlockingIOError):
+                    self._handle_signals(signals.recv(4096))
+                for child in self._children:
+                    self._watch(child)
+                self._reap_orphans()
+        if self._failure is not None:
+            raise self._failure
+        return ExitCode.OPERATING_ERROR if self._had_unclean_exit else ExitCode.DRAINED
+
+    def _advance(self) -> None:
+        """Checks the disks, and starts and stops the processes accordingly."""
+        if self._clock.monotonic_s() >= self._poll_at:
+            self._poll_at = self._clock.monotonic_s() + POLL_INTERVAL_S
+            self._disks.update(self._survey.poll(_POLL_WAIT_S))
+            if self._announce is None:  # Only a store with a quorum can fill a new disk.
+                self._disks.adopt_replacements()
+            self._disks.report_changes()
+        now, store = self._clock.monotonic_s(), self._disks.store
+        for node in self._nodes:
+            plan = plan_node(store, node.name, self._usable_disks(node))
+            if plan is None or (node.plan is not None and node.plan.data_dir != plan.data_dir):
+                node.kill(now)
+            elif plan != node.plan:
+                node.stop(now, self._stop_timeout_s)
+            if plan and node.process is None and (plan != node.plan or now >= node.start_at):
+                self._start(node, partial(node.start, self._settings, store, plan, self._addresses))
+        for child in self._metrics:
+            if child.process is None and now >= child.start_at:
+                instances = {
+                    f"{name}@{store.store_id[:8]}": address
+                    for name, address in self._addresses.metrics.items()
+                }
+                main = partial(serve_machine_metrics, self._settings.metrics_address, instances)
+                self._start(child, partial(child.fork, main))
+        expected = [each for each in self._children if each.process and not each.failure]
+        is_serving = any(each.is_ready for each in self._nodes)
+        if self._announce is not None and is_serving and all(each.is_ready for each in expected):
+            self._announce()
+            self._announce = None
+
+    def _usable_disks(self, node: Node) -> dict[int, Path]:
+        """Returns the working disks, and the hanging disks that `node` should keep.
+
+        A node avoids a hanging second disk by itself. If more nodes hang than the machine can
+        spare, the cause is probably common to all disks, and killing the nodes would not help.
+        """
+        working, hanging = self._disks.working, self._disks.hanging
+        firsts = {numbers[0] for numbers in self._layout.nodes.values()}
+        can_spare = len(firsts - working.keys()) <= self._layout.tolerated_count
+        in_use = node.plan.devices if node.plan and node.process else ()
+        return working | {
+            number: path
+            for number, path in hanging.items()
+            if self._disks.store.device(number, path) in in_use
+            and not (can_spare and number in firsts)
+        }
+
+    def _start(self, child: Child, start: Callable[[float], None]) -> None:
+        try:
+            start(self._clock.monotonic_s())
+        except OSError as error:
+            _log.error("cannot start a process", place=child.name, reason=str(error))
+            self._handle_exit(child, ExitCode.OPERATING_ERROR)
+
+    def _watch(self, child: Child) -> None:
+        if child.process is None:
+            return
+        code, now, was_ready = child.process.exit_code(), self._clock.monotonic_s(), child.is_ready
+        child.read_reports()
+        if child.is_ready and not was_ready and self._announce is None:
+            _log.info("a process is ready", place=child.name, pid=child.process.pid)
+        if code is None and child.kill_at is not None and now >= child.kill_at:
+            code = -signal.SIGKILL if child.is_killed else None  # It is stuck in disk I/O.
+            child.kill(now)
+        if code is not None:
+            self._handle_exit(child, code)
+
+    def _handle_exit(self, child: Child, code: int) -> None:
+        previous, was_requested = child.failure, child.kill_at is not None
+        child.record_exit(self._clock.monotonic_s(), code)
+        if self._stopping_since is not None:
+            self._had_unclean_exit |= not exited_cleanly(code)
+            return
+        if was_requested:
+            return
+        if child.failure != previous:
+            _log.error("a process ended", place=child.name, how=child.failure)
+        if self._announce is None:
+            return
+        down = [each for each in self._nodes if each.failure or each.process is None]
+        if code == ExitCode.CONFIGURATION_ERROR:
+            self._failure = ConfigurationError(f"{child.name} cannot start: {child.failure}")
+        elif len(down) > self._layout.tolerated_count:
+            self._failure = OperatingError(f"{child.name} cannot start: {child.failure}")
+        else:
+            return
+        self._begin_shutdown()
+
+    def _reap_orphans(self) -> None:
+        """Reaps abandoned children, and the processes that PID 1 inherits from a killed node."""
+        known = {each.process.pid for each in self._children if each.process is not None}
+        with suppress(ChildProcessError):
+            while found := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                if found.si_pid in known:
+                    return
+                os.waitpid(found.si_pid, 0)
+
+    def _handle_signals(self, signal_numbers: bytes) -> None:
+        now = self._clock.monotonic_s()
+        for number in signal_numbers:
+            if number == signal.SIGHUP:
+                _log.info("ignored SIGHUP: settings are read only when the server starts")
+            elif number == signal.SIGCHLD:
+                continue
+            elif self._stopping_since is None:
+                _log.info("shutting down", signal=signal.Signals(number).name)
+                self._begin_shutdown()
+            elif now >= self._stopping_since + DUPLICATE_SIGNAL_S:
+                for child in self._children:
+                    child.kill(now)
+
+    def _begin_shutdown(self) -> None:
+        self._stopping_since = now = self._clock.monotonic_s()
+        self._barrier.announce_shutdown()
+        for child in self._children:
+            child.stop(now, self._stop_timeout_s)

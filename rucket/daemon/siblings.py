@@ -1,0 +1,113 @@
+"""What the gateways of one machine's nodes share, so that they act as one server.
+
+The machine's supervisor creates the sockets for clients, and each gateway inherits its own. The
+supervisor can therefore take a node off the port even if its processes are stuck on a disk and
+cannot be killed. A gateway starts to listen only when its node can serve requests.
+"""
+
+from __future__ import annotations
+
+import mmap
+import socket
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from rucket.observe.log import process_name
+from rucket.service.health_checks import HealthChecks
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.daemon.child import StopSignal
+    from rucket.service.context import GatewayContext
+
+_POLL_INTERVAL_S: Final = 0.1
+
+
+class DrainBarrier:
+    """Records in shared memory which gateways of a machine may have requests in flight."""
+
+    def __init__(self, gateway_count: int) -> None:
+        self._memory = mmap.mmap(-1, 1 + gateway_count)
+
+    def announce_shutdown(self) -> None:
+        """Records that all nodes are about to stop."""
+        self._memory[0] = 1
+
+    def set_serving(self, gateway: int, *, is_serving: bool) -> None:
+        """Records whether a gateway may have requests in flight."""
+        self._memory[1 + gateway] = is_serving
+
+    @property
+    def is_draining(self) -> bool:
+        """Whether the machine is stopping, and a gateway still needs the other nodes."""
+        return bool(self._memory[0]) and any(self._memory[1:])
+
+
+class Siblings:
+    """A node's link to the other nodes of its machine. It has no effect before `prepare`."""
+
+    def __init__(self) -> None:
+        self._listeners: Mapping[str, tuple[int, socket.socket]] = {}
+        self._barrier: DrainBarrier | None = None
+
+    def prepare(
+        self, listeners: Mapping[str, tuple[int, socket.socket]], barrier: DrainBarrier
+    ) -> None:
+        """Makes this process the supervisor of one of a machine's nodes.
+
+        Args:
+            listeners: the position in `barrier` and the bound socket of each gateway, by name.
+        """
+        self._listeners, self._barrier = listeners, barrier
+
+    @property
+    def exist(self) -> bool:
+        """Whether this process belongs to one of a machine's nodes."""
+        return self._barrier is not None
+
+    @property
+    def descriptors(self) -> set[int]:
+        """The descriptors that a child process must keep open."""
+        return {listener.fileno() for _, listener in self._listeners.values()}
+
+    async def await_listener(
+        self, context: GatewayContext, stop: StopSignal
+    ) -> socket.socket | None:
+        """Waits until the node has caught up, and returns this gateway's socket, if it has one."""
+        if self._barrier is None:
+            return None
+        health = HealthChecks(context)
+        while not (stop.is_set() or await health.has_caught_up()):
+            await context.tasks.sleep(_POLL_INTERVAL_S)
+        position, listener = self._own()
+        self._barrier.set_serving(position, is_serving=True)
+        return listener.dup()
+
+    def stop_listening(self) -> None:
+        """Takes this gateway off the port, although other processes still have its socket open."""
+        if self._barrier is not None:
+            stop_listening(self._own()[1])
+
+    async def await_drained(self, context: GatewayContext, deadline_s: float) -> None:
+        """Keeps this node available until the other gateways have finished their requests."""
+        if self._barrier is None:
+            return
+        self._barrier.set_serving(self._own()[0], is_serving=False)
+        # Ctrl-C reaches this node at the same time as the machine's supervisor.
+        await context.tasks.sleep(_POLL_INTERVAL_S)
+        while self._barrier.is_draining and context.clock.monotonic_s() < deadline_s:
+            await context.tasks.sleep(_POLL_INTERVAL_S)
+
+    def _own(self) -> tuple[int, socket.socket]:
+        return self._listeners[process_name().rpartition("/")[2]]
+
+
+def stop_listening(listener: socket.socket) -> None:
+    """Makes a socket refuse connections in all processes. The socket can listen again later."""
+    with suppress(OSError):  # The socket is not listening.
+        listener.shutdown(socket.SHUT_RDWR)
+
+
+SIBLINGS: Final = Siblings()
+"""Forked processes inherit this object from their node's supervisor."""

@@ -1,0 +1,72 @@
+"""The layout of one machine keeps its promise for every number of disks."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import combinations
+
+import pytest
+
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel
+from rucket.cluster.log.voters import target_voter_count
+from rucket.cluster.machine_layout import DISK_COUNT_MAX, DISK_COUNT_MIN, MachineLayout, layout_for
+from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, ClusterMap, Policy, shape
+from rucket.model.records import ClusterNode
+
+_COUNTS = range(DISK_COUNT_MIN, DISK_COUNT_MAX + 1)
+
+
+def _map_of(layout: MachineLayout, *, is_per_disk: bool) -> ClusterMap:
+    nodes = [
+        ClusterNode(name, "", weight=len(disks), disk_count=len(disks))
+        for name, disks in layout.nodes.items()
+    ]
+    return ClusterMap(nodes, Policy(is_nested=True, is_per_disk=is_per_disk))
+
+
+def test_the_layouts_of_existing_stores_do_not_change() -> None:
+    found = [f"{len(each.nodes)}:{each.profile}" for each in map(layout_for, _COUNTS)]
+
+    assert " ".join(found) == (
+        "3:2+1 3:2+2 3:3+2 5:3+3 6:4+3 5:4+4 5:5+4 5:6+4 6:7+4 6:8+4 7:9+4 7:10+4 8:11+4 8:12+4"
+    )
+    assert layout_for(5).nodes == {"node-1": (0, 3), "node-2": (1, 4), "node-3": (2,)}
+
+
+@pytest.mark.parametrize("count", _COUNTS)
+def test_acknowledged_metadata_and_replicas_survive_the_promised_failures(count: int) -> None:
+    layout = layout_for(count)
+    tolerated_count = 2 if count >= 6 else 1
+    voter_count = target_voter_count(len(layout.nodes))
+    majority = voter_count // 2 + 1
+    is_durable = layout.level is DurabilityLevel.DURABLE
+    replica_count = DEFAULT_REPLICA_COUNT if is_durable else DEFAULT_REPLICA_COUNT // 2 + 1
+
+    assert sorted(disk for disks in layout.nodes.values() for disk in disks) == [*range(count)]
+    assert layout.tolerated_count == tolerated_count
+    assert voter_count - tolerated_count >= majority > tolerated_count
+    assert len(layout.nodes) - tolerated_count >= replica_count > tolerated_count
+
+
+@pytest.mark.parametrize("is_per_disk", [True, False], ids=["per disk", "before agreement"])
+@pytest.mark.parametrize("count", _COUNTS)
+def test_large_blobs_stay_readable_whichever_disks_fail(count: int, *, is_per_disk: bool) -> None:
+    layout = layout_for(count)
+    cluster_map = _map_of(layout, is_per_disk=is_per_disk)
+    profile = cluster_map.profile_for(layout.profile)
+    if is_per_disk:
+        assert profile == layout.profile
+    if profile is None:
+        return  # The blobs are replicated.
+    blob_shape = shape(profile.fragment_count, cluster_map.slot_count_for(profile))
+
+    for group in range(0, 4096, 512):
+        shares = Counter(cluster_map.fragment_holders_in(group, blob_shape))
+        assert all(shares[name] <= len(disks) for name, disks in layout.nodes.items())
+        for failed in combinations(range(count), layout.tolerated_count):
+            remaining = sum(
+                max(0, shares[name] - len(set(disks) & set(failed)))
+                for name, disks in layout.nodes.items()
+                if disks[0] not in failed
+            )
+            assert remaining >= profile.data_count, failed

@@ -262,13 +262,19 @@ class SlotWriters(FragmentWriters):
     @override
     def _finish_local(self) -> None:
         """Syncs the local disks at the same time, because each sync of a hard disk needs seeks."""
-        numbers = list(self._local_writers)
-        signals = [self._threads.signal() for _ in numbers[1:]]
-        for number, signal in zip(numbers[1:], signals, strict=True):
-            self._threads.start(partial(self._finish_slot, number, signal.set), "sync-fragment")
-        for number in numbers[:1]:
-            self._finish_slot(number, lambda: None)
-        for signal in signals:
+        unclaimed = {number: self._threads.signal() for number in self._local_writers}
+        signals = dict(unclaimed)
+
+        def finish(number: int) -> None:
+            if (signal := unclaimed.pop(number, None)) is not None:
+                self._finish_slot(number, signal.set)
+
+        for number in list(signals)[1:]:
+            self._threads.start(partial(finish, number), "sync-fragment")
+        # This thread does not wait for a thread that has not started yet.
+        for number in signals:
+            finish(number)
+        for signal in signals.values():
             signal.wait()
 
     def _finish_slot(self, number: int, on_done: Callable[[], None]) -> None:

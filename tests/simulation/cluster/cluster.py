@@ -167,7 +167,7 @@ class Cluster:
         self.blocked_blob_ports: set[tuple[str, str]] = set()
         self.connections: list[tuple[str, str, SimulatedConnection]] = []
         self.versions: dict[str, int] = {}
-        self.placement = PlacementChoice(plan.rule, DEFAULT_REPLICA_COUNT)
+        self.placement = PlacementChoice(plan.rule, DEFAULT_REPLICA_COUNT, plan.is_per_disk)
         self.avoided: set[str] = set()
         self.has_faults = self.is_flaky = self.reads_may_break_off = False
         self._observer = Process(self.scheduler, f"{prefix}observer")
@@ -175,6 +175,7 @@ class Cluster:
         self.sleep = self.client_tasks.sleep
         self.agreement = LogAgreement()
         self.checker = SafetyChecker(self._observer)
+        self.checker.is_undisturbed = lambda: not (self.has_faults or self.reached)
         self.witness = _Witness(self.checker)
         self.outside = Outside(scheduler, f"{prefix}outside")
         self.settings = self._world_settings()
@@ -212,6 +213,7 @@ class Cluster:
         for key, operations in self._book.history.by_key().items():
             check_key(key, operations)
         self.reached[size_of(len(self.nodes))] += 1
+        self.reached[Situation.SLOTS] += self.checker.has_seen_slots
         self.reached[Situation.NODE_OUT] += len(self.checker.ever_out)
         self.reached[Situation.ERASURE_CODING] += any(map(coding_of, self.checker.live))
         for node in self.nodes.values():
@@ -429,6 +431,7 @@ class Cluster:
             return (
                 convergence.wrongly_out(checker, running)
                 or convergence.missing_redundancy(checker, running)
+                or convergence.shared_disks(checker, running)
                 or convergence.differing_rows(running)
             )
 

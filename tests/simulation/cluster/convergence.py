@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import hashlib
 import operator
+import posixpath
 from typing import TYPE_CHECKING
 
 from rucket.cluster.members import holders_of
 from rucket.cluster.placement import Rule
 from rucket.model.records import NodeState
 from rucket.ports.index import Table
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_count_of
 from tests.simulation.cluster.safety import needed_to_read
 
 if TYPE_CHECKING:
@@ -62,7 +63,10 @@ def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
             wanted = sum(coding)
         elif coding is not None:
             tolerable = coding[0] + min(_SPARE_COUNT_MIN, copy_count - 1)
-            wanted = max(tolerable, min(sum(coding), len(usable)))
+            slot_count = sum(
+                min(checker.nodes[name].disk_count, slot_count_of(blob_id)) for name in usable
+            )
+            wanted = max(tolerable, min(sum(coding), slot_count))
         holders = [name for name in holders_of(placement, blob_id) if name in usable]
         count = checker.count_on(blob_id, holders)
         if count < wanted or not checker.numbers(blob_id).keys() >= set(holders):
@@ -70,6 +74,17 @@ def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
                 f"{checker.describe(blob_id)} has {count} of {wanted} distinct copies on the "
                 f"nodes {holders}"
             )
+    return ""
+
+
+def shared_disks(checker: SafetyChecker, running: Collection[str]) -> str:
+    """A node must have a separate disk for each fragment that placement assigns to it."""
+    for blob_id in sorted(checker.live):
+        holders = holders_of(checker.cluster_map, blob_id) if slot_count_of(blob_id) > 1 else ()
+        for name in sorted(set(holders).intersection(running)):
+            paths = sorted(checker.inventories[name].copies.get(blob_id, ()))
+            if len({path.split("/")[1] for path in paths}) < holders.count(name):
+                return f"node {name} has too few disks for {checker.describe(blob_id)}: {paths}"
     return ""
 
 
@@ -88,10 +103,15 @@ def missing_zone_tolerance(checker: SafetyChecker, running: Collection[str]) -> 
 
 
 def too_narrow(checker: SafetyChecker, configured: Profile) -> str:
-    """No erasure-coded blob may have fewer data and parity fragments than a new blob would get."""
+    """No erasure-coded blob may have fewer data and parity fragments than a new blob would get.
+
+    No blob may keep its slots after a conversion to one fragment per node.
+    """
     wanted = checker.cluster_map.profile_for(configured)
     for blob_id in sorted(checker.live):
         coding = coding_of(blob_id)
+        if slot_count_of(blob_id) > 1 and not checker.cluster_map.policy.is_per_disk:
+            return f"{checker.describe(blob_id)} still has slots"
         if wanted and coding and coding != wanted and all(map(operator.le, coding, wanted)):
             return f"{checker.describe(blob_id)} is narrower than {wanted}"
     return ""
@@ -114,6 +134,8 @@ def left_over(checker: SafetyChecker) -> str:
         for blob_id in inventory.copies:
             if blob_id not in checker.live:
                 return f"node {name} stores the unreferenced {checker.describe(blob_id)}"
-            if name not in holders_of(placement, blob_id):
+            file_names = {posixpath.basename(path) for path in inventory.copies[blob_id]}
+            file_count = len(file_names) if slot_count_of(blob_id) > 1 else 1
+            if file_count > holders_of(placement, blob_id).count(name):
                 return f"node {name} stores a surplus copy of {checker.describe(blob_id)}"
     return ""

@@ -50,8 +50,12 @@ def lose_device(cluster: Cluster, node: Node, directory: str) -> None:
 def duplicate_fragment(cluster: Cluster, blob_id: BlobId, source: str, target: str) -> None:
     """Replaces the target's fragment with the source's, as the repair of older releases did."""
     inventories = cluster.checker.inventories
-    source_path = min(inventories[source].copies[blob_id])
-    path = min(inventories[target].copies[blob_id])
+    source_path, path = (
+        min(inventories[name].copies[blob_id], key=lambda it: (posixpath.basename(it), it))
+        for name in (source, target)
+    )
+    if posixpath.basename(source_path) != posixpath.basename(path):
+        return  # The content of a file is bound to its slot.
     contents = cluster.nodes[source].machine.device.names.find(source_path).contents
     device = cluster.nodes[target].machine.device
     inode = device.new_inode()

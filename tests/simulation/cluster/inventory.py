@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.names import BlobId
-from rucket.store.blobs.blob_ids import coding_of, packed_id_prefix
+from rucket.store.blobs.blob_ids import blob_of, coding_of, packed_id_prefix
 from rucket.store.blobs.file_blobs import FileBlobReader
 from rucket.store.blobs.mirrors.mirror_format import ABANDONED
 from rucket.store.blobs.mirrors.mirror_records import is_intact, read_record, walk_mirror
@@ -88,7 +88,7 @@ class Inventory:
 
     def acknowledged(self, blob_ids: Iterable[BlobId]) -> None:
         """Records that the node has reported copies as durable."""
-        self._acknowledged.update(each for each in blob_ids if each in self.copies)
+        self._acknowledged.update(each for each in map(blob_of, blob_ids) if each in self.copies)
 
     def _power_was_cut(self) -> None:
         acknowledged = set(self._acknowledged)
@@ -203,4 +203,4 @@ def _read_blob_file(file: _RawFile, path: str, blob_id: BlobId) -> dict[BlobId, 
             number = coder_for(Profile(*coding)).parse_header(data[:HEADER_SIZE_BYTES]).number
     except (CorruptionError, UnknownFormatError):
         return {}
-    return {blob_id: Copy(number)}
+    return {blob_of(blob_id): Copy(number)}

@@ -16,7 +16,7 @@ from rucket.cluster.blobs import (
 from rucket.cluster.consensus import raft_log
 from rucket.cluster.fragments import open_fragments
 from rucket.cluster.log import catch_up, raft_log_storage
-from rucket.daemon.membership import index_freshness
+from rucket.daemon.membership import disk_reporter, index_freshness
 from rucket.jobs import compaction, garbage, governor, missed_deletions, reencoding, repair
 from rucket.model import work_queue
 from rucket.service.s3 import ingest
@@ -42,6 +42,8 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (replica_repair, "IN_FLIGHT_GRACE_MS", 1000),
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),
+        (replica_repair, "BLOCKED_RETRY_S", 2.0),
+        (disk_reporter, "RECOVERY_DELAY_S", 2.0),
         (replica_repair, "BLOBS_PER_CENSUS", 8),
         (passes, "BYTES_PER_STEP", 32 * 1024),
         (work_queue, "BYTES_PER_STEP", 1),  # Transfers interleave, and faults strike in between.

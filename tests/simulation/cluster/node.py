@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from rucket.state.rows import applied_position
 from tests.simulation.cluster.node_world import NodeWorld
-from tests.simulation.world import DEVICES
 from tests.simulator.breakable_disk import Fault
 
 if TYPE_CHECKING:
@@ -48,14 +47,14 @@ class Node(NodeWorld):
         if is_whole:
             self.machine.device.capacity_bytes = 1
         else:
-            for directory in DEVICES.values():
+            for directory in self.cluster.plan.device_paths(self.name):
                 self.device_faults.setdefault(directory, Fault.FULL)
 
     def free_disk(self) -> None:
         """Ends `fill_disk`."""
         self.is_full = False
         self.machine.device.capacity_bytes = self.machine.device.capacity_bytes_whole
-        for directory in DEVICES.values():
+        for directory in self.cluster.plan.device_paths(self.name):
             if self.device_faults.get(directory) is Fault.FULL:
                 del self.device_faults[directory]
 

@@ -58,6 +58,7 @@ if TYPE_CHECKING:
 
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.model.layout import Layout
+    from rucket.model.records import PlacementChoice
     from rucket.ports.blobs import Blobs
     from rucket.ports.cluster import NodeReport
     from rucket.ports.log import LogEntry
@@ -128,6 +129,11 @@ def address_of(name: str) -> str:
     return f"10.0.0.{ord(name[0])}:9002"
 
 
+def fragments_per(placement: PlacementChoice) -> FragmentsPer:
+    """The setting with which a node declares a placement."""
+    return FragmentsPer.DISK if placement.is_per_disk else FragmentsPer.NODE
+
+
 def _update(members: Members, known: KnownCluster) -> None:
     members.is_rebalancing_enabled = known.is_rebalancing_enabled
     members.cluster_version = known.version
@@ -171,11 +177,12 @@ class NodeWorld(World):
             "placement": self._placement.rule,
             "copies": self._placement.copy_count,
             "fragments": str(plan.fragments),
-            "fragments_per": FragmentsPer.NODE,
+            "fragments_per": fragments_per(self._placement),
             "fragments_from_bytes": plan.fragments_from_bytes,
             "out_after_s": OUT_AFTER_S,
         }
         storage = {
+            "devices": [{"path": path} for path in plan.device_paths(self.name)],
             "garbage": {"reader_lease_s": plan.reader_lease_s},
             "scrub": {"enabled": plan.scrubs},
             "wal": {"checkpoint_log_bytes": plan.checkpoint_log_bytes},

@@ -10,7 +10,7 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
 from rucket.service.admin.cluster_administration import add_node, pause_rebalance, remove_node
 from rucket.state.job_controls import pause_job
-from tests.simulation.cluster.node_world import address_of
+from tests.simulation.cluster.node_world import address_of, fragments_per
 from tests.simulation.cluster.plan import NAMES
 from tests.simulation.cluster.situations import Situation
 
@@ -70,10 +70,14 @@ async def change_placement(cluster: Cluster, placement: PlacementChoice) -> None
     """Changes the placement settings by a rolling restart, and waits until the nodes agree."""
     before, cluster.placement = cluster.placement, placement
     for node in cluster.present.values():
-        node.configure({"cluster": {"placement": placement.rule, "copies": placement.copy_count}})
+        section = {"placement": placement.rule, "copies": placement.copy_count}
+        node.configure({"cluster": section | {"fragments_per": fragments_per(placement)}})
         node.kill_all()
         await cluster.sleep(cluster.random.random() * _RESTART_INTERVAL_S_MAX)
     await cluster.until(lambda: cluster.checker.placement == placement, f"agreement on {placement}")
+    if before.is_per_disk != placement.is_per_disk:
+        cluster.note(Situation.CONVERTED if placement.is_per_disk else Situation.CONVERTED_BACK)
+        return
     is_same_rule = before.rule == placement.rule
     cluster.note(Situation.REPLICA_COUNT_CHANGED if is_same_rule else Situation.RULE_CHANGED)
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import random
 import string
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from rucket.cluster.blobs.replicated_blobs import DEFAULT_PROFILE
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
+from tests.simulation.world import DEVICES
 
 NAMES: Final = tuple(string.ascii_lowercase[:13])
 FAULTS: Final = (
@@ -30,6 +31,7 @@ MAINTENANCE: Final = ("stop_node", "replace_disk", "drain_device")
 """The names of the methods of `RandomFaults` that act on a claim by Rucket."""
 
 NO_CRASHES_S: Final = 1000.0
+DISK_SEEDS_START: Final = 100
 _NODE_COUNTS = (3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 6, 6, 6, 6, 7, 7, 8, 9, 10, 11, 12, 13)
 _LARGE_NODE_COUNT = 8
 
@@ -51,6 +53,9 @@ class Plan:
         maintenance: a subset of `MAINTENANCE`.
         scrubs: whether the scrubber runs.
         checkpoint_log_bytes: the growth of the log that makes a checkpoint due.
+        device_counts: the nodes get these numbers of devices in turn. Each device is a disk.
+        is_per_disk: whether a node may hold several fragments of a blob from the start.
+        converts: whether a rolling restart switches `is_per_disk` while faults are injected.
     """
 
     node_count: int
@@ -75,12 +80,38 @@ class Plan:
     maintenance: tuple[str, ...] = ()
     scrubs: bool = False
     checkpoint_log_bytes: int = 64 * 1024
+    device_counts: tuple[int, ...] = (2,)
+    is_per_disk: bool = False
+    converts: bool = False
+
+    def device_paths(self, name: str) -> list[str]:
+        """The paths of a node's devices."""
+        count = self.device_counts[NAMES.index(name) % len(self.device_counts)]
+        return [*DEVICES.values(), *(f"/disk{number}" for number in range(len(DEVICES), count))]
 
     @classmethod
     def of(cls, seed: int) -> Plan:
-        """The plan of a seed. Large clusters get short runs, because each node costs CPU time."""
+        """The plan of a seed. From `DISK_SEEDS_START` on, every fourth seed uses slots."""
+        if seed < DISK_SEEDS_START or seed % 4:
+            return cls._draw(seed, _NODE_COUNTS)
+        source, plan = random.Random(f"{seed}/disks"), cls._draw(seed, (3, 3, 3, 4, 5))
+        converts = source.random() < 0.5
+        return replace(
+            plan,
+            device_counts=source.choice(((2,), (2,), (4,), (3, 2, 4), (5,))),
+            is_per_disk=not converts or source.random() < 0.4,
+            converts=converts,
+            new_placement=None,
+            fragments_from_bytes=min(plan.fragments_from_bytes, 3000),
+            # A node with slots needs a replacement for a lost device.
+            faults=tuple(each for each in plan.faults if each != "lose_device"),
+        )
+
+    @classmethod
+    def _draw(cls, seed: int, node_counts: tuple[int, ...]) -> Plan:
+        """Large clusters get short runs, because each node costs CPU time."""
         source = random.Random(f"{seed}/cluster")
-        node_count = source.choice(_NODE_COUNTS)
+        node_count = source.choice(node_counts)
         is_large = node_count >= _LARGE_NODE_COUNT
         zone_count = source.choice((0, 2, 3, 3, 3, 4) if node_count > 4 else (0, 0, 3))
         rule = Rule.ZONE_AWARE if zone_count and source.random() < 0.6 else Rule.REPLICATED

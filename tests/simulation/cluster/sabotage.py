@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.cluster import gc_watermark
-from rucket.cluster.blobs import census, replica_repair
+from rucket.cluster.blobs import census, replica_repair, write_quorum
 from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
@@ -31,6 +31,7 @@ from rucket.store.blobs.draining import DeviceDrain
 from rucket.store.blobs.mirrors import open_mirrors
 from rucket.store.blobs.node_blobs import NodeBlobs
 from rucket.store.blobs.packed.group_sync import GroupSync
+from rucket.store.blobs.slot_disks import SlotDisks
 from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.wire import app
 from rucket.wire.internode import link_server
@@ -274,6 +275,18 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     ),
     "a device is reported as drained too early": PlantedBug(
         "drained-device", RedundancyLoweredError, [(DeviceDrain, "step", _finish_without_moving)]
+    ),
+    "a write with slots does not wait for every node": PlantedBug(
+        "slots-without-a-node", TooFewCopiesError, [(write_quorum, "tolerated_count", lambda *_: 1)]
+    ),
+    "all slots of a blob share a disk": PlantedBug(
+        "slots-without-a-node",
+        NotRepairedError,
+        [
+            (SlotDisks, "writable", lambda *_: iter([0])),
+            (SlotDisks, "is_free", lambda *_: True),
+            (SlotDisks, "claim", lambda *_: True),
+        ],
     ),
     "reads skip the read barrier": PlantedBug(
         None,

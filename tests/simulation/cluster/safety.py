@@ -6,6 +6,7 @@
    A blob that becomes live while a node leaves still has that quorum when the node is retired.
 4. Re-encoding replaces a blob only with a blob that is complete or has as many spare copies.
 5. A copy that a node has acknowledged to a peer survives a power cut.
+6. Until the first fault or operation, a new blob survives the loss of any node.
 
 Together these imply that every live blob is readable unless faults exceeded its tolerance. A blob
 is live while the most advanced index of any node references it. Copies are counted on the simulated
@@ -31,7 +32,7 @@ from rucket.model.records import NodeState
 from rucket.ports.index import Table
 from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_count_of
 from tests.simulation.cluster.inventory import Inventory
 from tests.simulator.errors import SimulationError
 from tests.simulator.index import SimulatedSnapshot
@@ -84,6 +85,8 @@ class SafetyChecker:
         ever_out: the nodes that have been marked out at any time.
         cluster_map: the placement that follows from these rows.
         loss_count: how many copies and disks have been destroyed.
+        is_undisturbed: returns whether there has been no fault and no operation yet.
+        has_seen_slots: whether any live blob has had several slots.
     """
 
     def __init__(self, observer: Process) -> None:
@@ -96,6 +99,8 @@ class SafetyChecker:
         self._observer = observer
         self._scheduler = observer.scheduler
         self.loss_count = 0
+        self.is_undisturbed: Callable[[], bool] = lambda: False
+        self.has_seen_slots = False
         self._position = 0
         self._ever_live: set[BlobId] = set()
         self._live_when_leaving: dict[str, set[BlobId]] = {}
@@ -272,6 +277,13 @@ class SafetyChecker:
 
     def _check_new(self, blob_id: BlobId) -> None:
         self._require_write_quorum(blob_id, "the index now references")
+        if slot_count_of(blob_id) > 1:
+            self.has_seen_slots = True
+            for node in self.inventories if self.is_undisturbed() else ():
+                if self.count_on(blob_id, self.inventories.keys() - {node}) < needed_to_read(
+                    blob_id
+                ):
+                    raise TooFewCopiesError(f"the new {self.describe(blob_id)} needs node {node}")
         count, destroyed_count = self.count(blob_id), len(self._destroyed_s.get(blob_id, ()))
         spare_counts = self._spare_counts_at_birth.pop(blob_id, {})
         if (old := self._replaced.get(blob_id)) in spare_counts:

@@ -11,12 +11,14 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+import msgspec
+
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
 from rucket.model.records import PlacementChoice
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, slot_count_of
 from tests.simulation.cluster import claims, convergence, faults, operations
 from tests.simulation.cluster.cluster import Cluster, NotRepairedError
 from tests.simulation.cluster.limits import OUT_AFTER_S
@@ -494,3 +496,34 @@ async def _drained_failed_device(cluster: Cluster) -> None:
     node = _node_with_most_on(cluster, DEVICES[1])
     node.device_faults[DEVICES[1]] = Fault.READ_ONLY
     await claims.drain_device(cluster, node, DEVICES[1])
+
+
+# --- several fragments per node
+
+
+@_scenario(Plan(3, device_counts=(2, 3, 2)))
+async def _conversion(cluster: Cluster) -> None:
+    """Three nodes convert their replicas, replace a node's disks, and convert the blobs back."""
+    per_node = cluster.placement
+    await operations.change_placement(cluster, msgspec.structs.replace(per_node, is_per_disk=True))
+
+    def is_converted() -> bool:
+        return sum(slot_count_of(each) > 1 for each in cluster.checker.live) >= len(_KEYS)
+
+    await cluster.until(is_converted, "end of the conversion")
+    await cluster.until_repaired()
+    await cluster.until(cluster.has_all_voters, "complete set of voters")
+    _followers(cluster)[0].replace_disk()
+    await cluster.until_repaired()
+    await cluster.read_all()
+    await operations.change_placement(cluster, per_node)
+
+
+@_scenario(Plan(3, is_per_disk=True))
+async def _slots_without_a_node(cluster: Cluster) -> None:
+    """Two of three nodes serve reads and writes. The new blobs get their fragments afterwards."""
+    node = _followers(cluster)[0]
+    node.halt()
+    await cluster.write_all(_KEYS[:3])
+    await cluster.read_all()
+    node.resume()

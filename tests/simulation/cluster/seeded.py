@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from rucket.cluster.placement import Rule
 from rucket.model.records import PlacementChoice
 from rucket.state.rules.cluster_rules import NODE_COUNT_MIN
@@ -121,6 +123,7 @@ class SeededRun(Cluster):
                 (self._grow, plan.join_count),
                 (self._shrink, plan.shrinks and plan.node_count > NODE_COUNT_MIN),
                 (self._change_placement, plan.new_placement),
+                (self._convert, plan.converts),
             )
             if is_planned
         ]
@@ -158,6 +161,11 @@ class SeededRun(Cluster):
     async def _change_placement(self) -> None:
         await self._wait_for_turn()
         await operations.change_placement(self, PlacementChoice(*self.plan.new_placement))
+
+    async def _convert(self) -> None:
+        await self._wait_for_turn()
+        placement = msgspec.structs.replace(self.placement, is_per_disk=not self.plan.is_per_disk)
+        await operations.change_placement(self, placement)
 
     # --- a fault that does not end by itself
 

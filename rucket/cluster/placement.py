@@ -33,7 +33,7 @@ from rucket.cluster.flat_spread import FlatSpread
 from rucket.cluster.nested_spread import NestedSpread
 from rucket.model.crc32c import crc32c
 from rucket.model.records import NodeState
-from rucket.store.blobs.blob_ids import SLOT_COUNT_MAX, slot_count_of
+from rucket.model.slot_ids import SLOT_COUNT_MAX, slot_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.model.slot_ids import slot_count_of, slot_ids, slot_of
 from rucket.ports.blob_streams import FragmentSource
 from rucket.ports.replicas import BlobHead, PendingRead, SlotSource
-from rucket.store.blobs.blob_ids import slot_count_of, slot_ids, slot_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -16,11 +16,11 @@ from rucket.model.errors import (
 )
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.slot_ids import blob_of
 from rucket.model.work_queue import WorkQueue
 from rucket.ports.index import Table
 from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import prefix_end, referenced_among
-from rucket.store.blobs.blob_ids import blob_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -52,9 +52,9 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
-from rucket.store.blobs.blob_ids import blob_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -31,10 +31,11 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.names import BlobId
+from rucket.model.slot_ids import slot_ids, slot_of
 from rucket.recovery.exclusive_access import offline
 from rucket.recovery.report import Area, VerifyReport
 from rucket.recovery.verify_index import IndexCheck, check_position
-from rucket.store.blobs.blob_ids import coding_of, slot_ids, slot_of
+from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.device_preparation import read_identity, read_registry
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 from rucket.store.blobs.mirrors.mirror_inspection import check_mirrors

@@ -21,10 +21,11 @@ from rucket.cluster.slots import node_of, slot_name, slots_on
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
+from rucket.model.slot_ids import slot_ids
 from rucket.ports.blob_streams import TransferBudget
 from rucket.state.rows import referenced_among
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
-from rucket.store.blobs.blob_ids import coding_of, slot_ids
+from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping, Sequence

@@ -27,9 +27,9 @@ from rucket.model.errors import DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
 from rucket.model.group_messages import GroupDigest, digest_of
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
+from rucket.model.slot_ids import slot_count_of
 from rucket.ports.groups import LocalGroups
 from rucket.ports.index import read_ahead
-from rucket.store.blobs.blob_ids import slot_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -63,6 +63,7 @@ from rucket.model.errors import CorruptionError, LogPositionLostError, NoFreeDis
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BlobId
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
+from rucket.model.slot_ids import blob_of, slot_ids
 from rucket.model.work_queue import WorkQueue
 from rucket.ports.cluster import RepairProgress
 from rucket.state.commands import (
@@ -74,7 +75,7 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.rows import applied_number, referenced_among
-from rucket.store.blobs.blob_ids import blob_of, coding_of, slot_ids
+from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:

@@ -45,13 +45,9 @@ from rucket.model.replica_messages import (
     CRC,
     encode_batch,
 )
+from rucket.model.slot_ids import slot_count_of
 from rucket.ports.blobs import Blobs, BlobWriter
-from rucket.store.blobs.blob_ids import (
-    coding_of,
-    new_coded_blob_id,
-    new_file_blob_id,
-    slot_count_of,
-)
+from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id, new_file_blob_id
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

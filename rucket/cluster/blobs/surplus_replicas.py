@@ -24,8 +24,8 @@ from rucket.cluster.blobs.group_references import (
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of, has_slots
+from rucket.model.slot_ids import blob_of, slot_of
 from rucket.state.rows import referenced_among
-from rucket.store.blobs.blob_ids import blob_of, slot_of
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
 if TYPE_CHECKING:

@@ -22,8 +22,9 @@ from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes
 from rucket.cluster.slots import StreamedSlot, name_slots, slot_name, slots_on
 from rucket.model.feature_versions import LINK_VERSION
+from rucket.model.slot_ids import slot_count_of, slot_ids
 from rucket.ports.blob_streams import BlobStream, BlobStreams
-from rucket.store.blobs.blob_ids import coding_of, slot_count_of, slot_ids
+from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

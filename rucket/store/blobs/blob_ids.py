@@ -16,9 +16,7 @@
 An ID never changes. The location in the ID is only a hint, which lets most reads skip the map
 lookup. A blob that has moved is found through a relocation map or on another device.
 
-A node may hold several fragments of a blob whose *slot count* is above 1. Each of these fragments
-is a file whose ID also names its *slot* on that node. The index contains only the ID without a
-slot, so a *file ID* must pass through `blob_of` before any lookup.
+`rucket.model.slot_ids` explains the slots.
 """
 
 from __future__ import annotations
@@ -34,16 +32,16 @@ import msgspec
 
 from rucket.model.crc32c import crc32c
 from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.model.slot_ids import COUNT_BITS, COUNT_MASK, SLOT_COUNT_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator
 
     from rucket.ports.random import Random
 
 DEVICE_NUMBER_MAX: Final = 255
 SEGMENT_ID_SIZE_BYTES: Final = 6
 RECORD_ALIGNMENT_BYTES: Final = 4096
-SLOT_COUNT_MAX: Final = 7
 
 _TOKEN_ATTEMPTS_MAX: Final = 1000
 """The maximum number of attempts to generate an ID that places a blob on this node. The limit is
@@ -55,8 +53,6 @@ _CACHED_ORIGINS_MAX: Final = 4096
 _CHECKSUMMED_SIZE_BYTES: Final = 12
 _FILE_TOKEN_SIZE_BYTES: Final = 10
 _CODED_TOKEN_SIZE_BYTES: Final = 8
-_COUNT_BITS: Final = 5
-_COUNT_MASK: Final = (1 << _COUNT_BITS) - 1
 _CHECKSUM: Final = struct.Struct(">I")
 _PACKED: Final = struct.Struct(">BB6sI")
 
@@ -134,7 +130,7 @@ def new_coded_blob_id(
     assert 1 <= slot_count <= SLOT_COUNT_MAX, "the slot count must fit into the ID"
     token = random.token_bytes(_CODED_TOKEN_SIZE_BYTES)
     prefix = bytes([BlobKind.CODED, device_number])
-    counts = bytes([(slot_count - 1) << _COUNT_BITS | data_count, parity_count])
+    counts = bytes([(slot_count - 1) << COUNT_BITS | data_count, parity_count])
     return _with_checksum(prefix + token + counts)
 
 
@@ -147,40 +143,7 @@ def coding_of(blob_id: bytes) -> tuple[int, int] | None:
     """Returns the data and parity fragment counts, or None if the blob is not erasure-coded."""
     if blob_id[0] != BlobKind.CODED or blob_origin(blob_id) is None:
         return None
-    return blob_id[10] & _COUNT_MASK, blob_id[11] & _COUNT_MASK
-
-
-def slot_count_of(blob_id: bytes) -> int:
-    """Returns the maximum number of a blob's replicas or fragments on one node."""
-    if blob_id[0] != BlobKind.CODED or blob_origin(blob_id) is None:
-        return 1
-    return (blob_id[10] >> _COUNT_BITS) + 1
-
-
-def slot_of(file_id: bytes) -> int | None:
-    """Returns the slot that a file ID names, or None if the ID is that of a whole blob."""
-    if slot_count_of(file_id) == 1 or not file_id[11] >> _COUNT_BITS:
-        return None
-    return (file_id[11] >> _COUNT_BITS) - 1
-
-
-def blob_of(file_id: BlobId) -> BlobId:
-    """Returns the ID of the blob to which a stored file belongs."""
-    return file_id if slot_of(file_id) is None else _with_slot_bits(file_id, 0)
-
-
-def slot_ids(blob_id: BlobId) -> Sequence[BlobId]:
-    """Returns the ID of each file that a node may store for a blob, in the order of the slots."""
-    return (blob_id,) if slot_count_of(blob_id) == 1 else _slot_ids(blob_id)
-
-
-@lru_cache(maxsize=_CACHED_ORIGINS_MAX // SLOT_COUNT_MAX)
-def _slot_ids(blob_id: BlobId) -> Sequence[BlobId]:
-    return tuple(_with_slot_bits(blob_id, slot + 1) for slot in range(slot_count_of(blob_id)))
-
-
-def _with_slot_bits(blob_id: BlobId, bits: int) -> BlobId:
-    return _with_checksum(blob_id[:11] + bytes([bits << _COUNT_BITS | blob_id[11] & _COUNT_MASK]))
+    return blob_id[10] & COUNT_MASK, blob_id[11] & COUNT_MASK
 
 
 def packed_blob_id(origin: PackedOrigin) -> BlobId:

@@ -43,18 +43,10 @@ from rucket.model.errors import (
 )
 from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.model.node_space import advertised_bytes
+from rucket.model.slot_ids import blob_of, slot_count_of, slot_ids, slot_of
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead, DiskCounts
-from rucket.store.blobs.blob_ids import (
-    PackedOrigin,
-    blob_of,
-    blob_origin,
-    coding_of,
-    packed_runs,
-    slot_count_of,
-    slot_ids,
-    slot_of,
-)
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of, packed_runs
 from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME

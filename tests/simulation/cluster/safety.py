@@ -29,10 +29,11 @@ from rucket.cluster.placement import (
 )
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
+from rucket.model.slot_ids import slot_count_of
 from rucket.ports.index import Table
 from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
-from rucket.store.blobs.blob_ids import coding_of, slot_count_of
+from rucket.store.blobs.blob_ids import coding_of
 from tests.simulation.cluster.inventory import Inventory
 from tests.simulator.errors import SimulationError
 from tests.simulator.index import SimulatedSnapshot

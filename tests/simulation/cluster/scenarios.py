@@ -16,9 +16,10 @@ import msgspec
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
 from rucket.model.records import PlacementChoice
+from rucket.model.slot_ids import slot_count_of
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
-from rucket.store.blobs.blob_ids import coding_of, slot_count_of
+from rucket.store.blobs.blob_ids import coding_of
 from tests.simulation.cluster import claims, convergence, faults, operations
 from tests.simulation.cluster.cluster import Cluster, NotRepairedError
 from tests.simulation.cluster.limits import OUT_AFTER_S

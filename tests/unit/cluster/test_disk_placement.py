@@ -17,6 +17,7 @@ from rucket.cluster.placement import (
 )
 from rucket.daemon.membership.cluster_nodes import wants_disks
 from rucket.model.records import AgreedPlacement, ClusterNode, PlacementChoice
+from rucket.model.slot_ids import SLOT_COUNT_MAX, blob_of, slot_ids, slot_of
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs import blob_ids
 
@@ -110,15 +111,15 @@ def test_three_nodes_with_several_disks_hold_only_a_share():
 
 
 @pytest.mark.parametrize(("data_count", "parity_count"), [(2, 2), (8, 4), (16, 16)])
-@pytest.mark.parametrize("slot_count", [2, blob_ids.SLOT_COUNT_MAX])
+@pytest.mark.parametrize("slot_count", [2, SLOT_COUNT_MAX])
 def test_the_files_of_a_blob_sort_directly_after_it(data_count, parity_count, slot_count):
     blob_id = blob_ids.new_coded_blob_id(3, data_count, parity_count, SystemRandom(), slot_count)
 
-    file_ids = blob_ids.slot_ids(blob_id)
+    file_ids = slot_ids(blob_id)
 
     assert sorted({blob_id, *file_ids}) == [blob_id, *file_ids]
-    assert [blob_ids.slot_of(each) for each in (blob_id, *file_ids)] == [None, *range(slot_count)]
-    assert {blob_ids.blob_of(each) for each in (blob_id, *file_ids)} == {blob_id}
+    assert [slot_of(each) for each in (blob_id, *file_ids)] == [None, *range(slot_count)]
+    assert {blob_of(each) for each in (blob_id, *file_ids)} == {blob_id}
     assert {blob_ids.coding_of(each) for each in file_ids} == {(data_count, parity_count)}
 
 

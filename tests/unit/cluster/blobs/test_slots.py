@@ -14,9 +14,10 @@ from rucket.cluster.placement import Policy
 from rucket.jobs.blob_scrubbing import HeldBlobs, scrub_blobs
 from rucket.model.errors import NoFreeDiskError, OverloadedError, WriteQuorumError
 from rucket.model.scrub_cursor import ScrubCursor
+from rucket.model.slot_ids import blob_of, slot_ids
 from rucket.ports.index import Table
 from rucket.ports.replicas import DiskUsage
-from rucket.store.blobs.blob_ids import blob_of, coding_of, slot_ids
+from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.device_flags import DeviceFlag
 from tests.support.polling import wait_until
 from tests.unit.cluster.keeping import Keeping

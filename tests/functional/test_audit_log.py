@@ -8,6 +8,8 @@ import json
 import socket
 from contextlib import ExitStack
 
+import pytest
+
 from rucket.model.feature_versions import AUDIT_VERSION
 from tests.support.clients import client_of
 from tests.support.cluster import NAMES, Cluster
@@ -40,6 +42,7 @@ def _buckets(lines, record_type):
     return {each["request"].get("bucket") for each in records if each["type"] == record_type}
 
 
+@pytest.mark.slow
 def test_no_change_is_lost_when_the_leader_is_killed_during_a_webhook_outage(tmp_path):
     with ExitStack() as stack:
         receiver = stack.enter_context(_Receiver())

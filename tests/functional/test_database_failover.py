@@ -48,6 +48,7 @@ class LoseCommitResponses:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("rounds", [0, pytest.param(2, marks=pytest.mark.slow)])
+@pytest.mark.slow
 def test_no_write_is_lost_or_reordered_by_database_faults(rounds):
     progress = Progress(Console(stderr=True))
     with ExitStack() as stack:

@@ -126,6 +126,7 @@ def _stored(device: str) -> set[str]:
     return {key for key in KEYS if any(key.encode() * 100 in content for content in contents)}
 
 
+@pytest.mark.slow
 def test_a_node_of_several_gets_what_a_dead_disk_had_from_the_others(tmp_path: Path) -> None:
     """Nothing is lost with it, and who forgets it is told so."""
     cluster = Cluster(tmp_path / "cluster")

@@ -6,6 +6,8 @@ import os
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
+import pytest
+
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.support.cluster import QUICK_REBALANCING, Cluster
 from tests.support.polling import WAIT_S_MAX, wait_until
@@ -17,6 +19,7 @@ NAMES = ("one", "two", "three", "four")
 OUT_AFTER_S = 2.0
 
 
+@pytest.mark.slow
 def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) -> None:
     """Announced maintenance holds that off, and it is missing; then any two others may be lost."""
     cluster = Cluster(tmp_path, names=NAMES, timers=QUICK_REBALANCING)

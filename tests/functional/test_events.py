@@ -133,6 +133,7 @@ def test_what_happens_is_told(receiver: _Receiver, tmp_path: Path) -> None:
     assert receiver.told[1][2] == receiver.told[2][2] == etag
 
 
+@pytest.mark.slow
 def test_no_event_is_missing_whatever_is_killed_and_whoever_is_away(
     receiver: _Receiver, tmp_path: Path
 ) -> None:

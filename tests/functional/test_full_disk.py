@@ -152,7 +152,14 @@ def test_a_server_that_was_killed_on_a_full_device_has_lost_nothing(tmp_path: Pa
             _becomes_writable(client)
 
 
-@pytest.mark.parametrize(("file_system", "size_mib"), [("tmpfs", 96), ("ext4", 96), ("xfs", 320)])
+@pytest.mark.parametrize(
+    ("file_system", "size_mib"),
+    [
+        pytest.param("tmpfs", 96, marks=pytest.mark.slow),
+        ("ext4", 96),
+        pytest.param("xfs", 320, marks=pytest.mark.slow),
+    ],
+)
 def test_a_disk_that_others_have_filled_can_be_emptied(
     tmp_path: Path, file_system: str, size_mib: int
 ) -> None:

@@ -6,6 +6,8 @@ import sqlite3
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
+import pytest
+
 from rucket.ports.index import Table
 from tests.support.clients import client_of
 from tests.support.cluster import Cluster
@@ -39,6 +41,7 @@ def _write(server: RucketProcess) -> None:
     client.put_object(Bucket="bucket", Key="key", Body=b"kept")
 
 
+@pytest.mark.slow
 def test_a_single_server_rebuilds_its_index(tmp_path: Path) -> None:
     """It needs no command, and serves the object again."""
     with RucketProcess(tmp_path, {"server": {"workers": 1}}) as server:

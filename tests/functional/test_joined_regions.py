@@ -104,6 +104,7 @@ def _is_known(pair: Regions, key_id: str, secret: str) -> bool:
         return False
 
 
+@pytest.mark.slow
 def test_regions_that_were_apart_agree_afterwards_and_lose_nothing(
     regions: tuple[Regions, Any, Any],
 ) -> None:
@@ -147,6 +148,7 @@ def test_regions_that_were_apart_agree_afterwards_and_lose_nothing(
     assert pair.await_same("shared") == found
 
 
+@pytest.mark.slow
 def test_a_region_with_data_stays_on_its_own_until_it_is_told_to_join(tmp_path: Path) -> None:
     """Then both sides have what each had."""
     pair = Regions(tmp_path)
@@ -300,6 +302,7 @@ def test_nothing_is_removed_that_another_region_has_just_locked(
     assert (unchanged["ObjectLockLegalHoldStatus"], unchanged.get("ObjectLockMode")) == ("ON", None)
 
 
+@pytest.mark.slow
 def test_a_region_of_several_nodes_goes_on_telling_when_its_leader_dies(tmp_path: Path) -> None:
     """Whoever leads next knows how far the other region is."""
     cluster = Cluster(tmp_path)

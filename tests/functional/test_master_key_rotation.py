@@ -109,6 +109,7 @@ def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
         assert body.read() == objects["key-0"]
 
 
+@pytest.mark.slow
 def test_a_region_rotates_its_key_independently_and_rewraps_hidden_conflicts(tmp_path):
     regions = Regions(tmp_path)
     rotating, other = regions.servers.values()

@@ -207,6 +207,7 @@ def test_the_examples_for_moto_users_pass_with_pytest_and_unittest(tmp_path):
 
 
 @WITH_AND_WITHOUT_XDIST
+@pytest.mark.slow
 def test_nothing_remains_after_pytest_is_killed(tmp_path, options):
     source = """
 import pathlib, time

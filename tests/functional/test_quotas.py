@@ -58,6 +58,7 @@ def test_concurrent_writers_on_three_nodes_fill_a_quota_exactly(tmp_path: Path) 
         assert write(200) is None
 
 
+@pytest.mark.slow
 def test_a_quota_survives_a_crash_a_rebuilt_index_and_a_restore(tmp_path: Path) -> None:
     server = RucketProcess(tmp_path / "first", {"server": {"workers": 1}})
     with server:

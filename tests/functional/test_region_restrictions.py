@@ -5,6 +5,7 @@ import os
 from contextlib import ExitStack
 
 import boto3
+import pytest
 from botocore import UNSIGNED
 from botocore.config import Config
 
@@ -27,6 +28,7 @@ def _publish(s3, bucket, *prefixes):
     s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [allow]}))
 
 
+@pytest.mark.slow
 def test_only_the_restricting_part_of_a_policy_overtakes_a_large_overwrite(tmp_path):
     pair = Regions(tmp_path)
     pair.geo["max_bytes_per_s"] = SLOW_BYTES_PER_S

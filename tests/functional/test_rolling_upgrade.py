@@ -45,7 +45,7 @@ def cluster(tmp_path: Path, commit: str, version: int) -> Iterator[Cluster]:
 @pytest.mark.parametrize(
     ("commit", "version"),
     [
-        (BEFORE, VERSION_BEFORE),
+        pytest.param(BEFORE, VERSION_BEFORE, marks=pytest.mark.slow),
         pytest.param("483398b", 5, marks=pytest.mark.slow),
         pytest.param("1e9dd9d", 6, marks=pytest.mark.slow),
         ("5abf365", 7),

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.crash.workload import connect
+from tests.simulation.tiers import slow_except
 from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from tests.support.toml_text import Toml
 
 
-@pytest.mark.parametrize("metadata", ["periodic", "threshold", "never"])
+@pytest.mark.parametrize("metadata", slow_except(["periodic", "threshold", "never"], "never"))
 def test_a_killed_server_loses_nothing_under_any_strategy(tmp_path: Path, metadata: str) -> None:
     """What was answered is in the kernel, and no process takes it along."""
     sync: dict[str, Toml] = {"metadata": metadata, "period_ms": 3_600_000, "idle_ms": 3_600_000}
@@ -34,7 +35,7 @@ def test_a_killed_server_loses_nothing_under_any_strategy(tmp_path: Path, metada
         assert f"storage.sync.metadata is {metadata}" in server.log_path.read_text()
 
 
-@pytest.mark.parametrize("data", ["periodic", "threshold", "never"])
+@pytest.mark.parametrize("data", slow_except(["periodic", "threshold", "never"], "threshold"))
 def test_blobs_that_are_synced_later_survive_kills_and_stops(tmp_path: Path, data: str) -> None:
     """The gateways say what may be lost; a kill takes nothing, a stop syncs."""
     sync: dict[str, Toml] = {"data": data, "threshold_operations": 7, "period_ms": 100}

@@ -179,6 +179,7 @@ def test_nodes_of_a_cluster_are_in_one_trace(tmp_path: Path, collector: TraceCol
         assert nodes <= others
 
 
+@pytest.mark.slow
 def test_a_request_that_another_region_answers_is_one_trace(
     tmp_path: Path, collector: TraceCollector
 ) -> None:

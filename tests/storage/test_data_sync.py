@@ -17,6 +17,7 @@ import pytest
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from tests.simulation.bodies import make_body
+from tests.simulation.tiers import slow_except
 from tests.storage.node import Layout, Wiring
 from tests.storage.power_cuts import NEW_KEY, NEW_SIZE_BYTES, is_exhaustive
 from tests.storage.recording import Life, Moment, Recording
@@ -228,11 +229,12 @@ def _go_on(life: Life) -> None:
             raise WindowError(f"{key} isn't there")
 
 
-@pytest.mark.parametrize("workload", WORKLOADS.values(), ids=WORKLOADS.keys())
-def test_a_power_cut_takes_no_more_than_the_window(workload: Workload) -> None:
+@pytest.mark.parametrize("name", slow_except(WORKLOADS, "periodic"))
+def test_a_power_cut_takes_no_more_than_the_window(name: str) -> None:
     """What it takes is found out, what was answered before the window is there, and the store goes
     on.
     """
+    workload = WORKLOADS[name]
     recording = workload.record()
     moments = recording.moments if is_exhaustive() else recording.moments[::-2]
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.simulation.tiers import slow_except
 from tests.storage.claims import History
 from tests.storage.node import Layout, Wiring
 from tests.storage.power_cuts import (
@@ -23,8 +24,19 @@ from tests.storage.power_cuts import (
 )
 from tests.storage.recording import Life, Recording
 from tests.storage.survivors import Thoroughness, after_kill, after_power_cut
-from tests.storage.workloads import WORKLOADS, Workload
+from tests.storage.workloads import WORKLOADS
 
+QUICK_WORKLOADS = (
+    "first start",
+    "put inline",
+    "put blob",
+    "multipart",
+    "flush",
+    "index checkpoints",
+    "garbage",
+    "compaction",
+    "periodic, rotation",
+)
 KINDS = (
     "write",
     "sync in",
@@ -39,11 +51,12 @@ KINDS = (
 )
 
 
-@pytest.mark.parametrize("workload", WORKLOADS.values(), ids=WORKLOADS.keys())
-def test_every_cut_leaves_what_was_promised(workload: Workload) -> None:
+@pytest.mark.parametrize("name", slow_except(WORKLOADS, *QUICK_WORKLOADS))
+def test_every_cut_leaves_what_was_promised(name: str) -> None:
     """Whatever a cut, a kill or a refused sync leaves: the store opens, every answered operation is
     there, every other one is whole or absent, what was read stays true, and new commits are taken.
     """
+    workload = WORKLOADS[name]
     plan = exhaustive_plan(workload) if is_exhaustive() else default_plan(workload)
     recording = workload.record()
     search = Search(Wiring(), workload.layout, plan)

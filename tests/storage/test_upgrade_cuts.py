@@ -15,6 +15,7 @@ from rucket.ports.index import Table
 from rucket.store.index import sqlite_index
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.golden.released_data import RELEASED, unpack
+from tests.simulation.tiers import slow_except
 from tests.storage.power_cuts import is_exhaustive
 from tests.storage.sqlite_files import RecordedDisk, RecordedFiles, lay_out, recorded
 from tests.storage.survivors import Thoroughness, after_power_cut, fingerprint
@@ -52,7 +53,7 @@ def _upgrade(directory: Path) -> tuple[list[object], list[tuple[str, Image]]]:
     return list(rows), moments
 
 
-@pytest.mark.parametrize("release", _RELEASES)
+@pytest.mark.parametrize("release", slow_except(_RELEASES, "6bf55c4", "5abf365"))
 def test_an_upgrade_that_was_cut_off_is_done_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, release: str
 ) -> None:

@@ -33,6 +33,7 @@ from tests.simulation.consensus.steps import (
     write_all,
 )
 from tests.simulation.log_agreement import LogAgreement
+from tests.simulation.tiers import slow_except
 
 if TYPE_CHECKING:
     from tests.simulation.consensus.cluster import Cluster, Node
@@ -235,7 +236,7 @@ def test_an_idle_cluster_has_nothing_to_remember() -> None:
     run_scenario(0, scenario, node_count=4)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_except(SEEDS, 0, 1))
 def test_a_cluster_bears_nodes_that_come_back_as_they_were(seed: int) -> None:
     """Whatever else happens to it."""
     cluster = run_scenario(seed, _restore_again_and_again, node_count=None)

@@ -22,7 +22,7 @@ SEEDS_WITH_SHORT_JOURNALS = (*range(4), 115)
 SEEDS_FOR_BUGS = range(40)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_except(SEEDS, 0, 1, 2))
 def test_a_cluster_loses_nothing_and_agrees(seed: int) -> None:
     """Whatever happens to its nodes, and everything answers again afterwards."""
     run_seed(seed)

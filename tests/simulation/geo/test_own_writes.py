@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.simulation.geo.coordinated import NAMES, CoordinatedRegions, run_coordinated, texts
+from tests.simulation.tiers import slow_except
 
 if TYPE_CHECKING:
     from tests.simulation.http_exchange import HttpResponse
@@ -150,7 +151,9 @@ class Client:
         await self.expect_no_version("held", version)
 
 
-@pytest.mark.parametrize("reads", ["Nearest", "LocalFirst", "Any", "HomeRegion"])
+@pytest.mark.parametrize(
+    "reads", slow_except(["Nearest", "LocalFirst", "Any", "HomeRegion"], "Nearest", "Any")
+)
 @pytest.mark.parametrize("consistency", ["Regional", "Global"])
 def test_a_client_sees_each_of_its_changes_at_once(consistency: str, reads: str) -> None:
     """Every operation is checked at home and away, with and without Object Lock."""

@@ -21,7 +21,7 @@ FOUND_SOON = {
 """A seed that finds a planted bug which most don't. It is tried first; the others count as well."""
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_except(SEEDS, 13, 14))
 def test_regions_agree_and_lose_nothing(seed: int) -> None:
     """Whatever happens in them, between them and to their clocks."""
     run_seed(seed)

@@ -35,7 +35,7 @@ def _scenarios(names):
     ]
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", slow_except(range(5), 0, 1))
 def test_no_data_is_lost_and_all_claims_are_true(seed):
     assert run_seed(seed).pairs
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from botocore.exceptions import ClientError
 
+from rucket.cluster.log.proposals import PROPOSAL_TIMEOUT_S
 from tests.functional.access_logs import allow, enable, lines
 from tests.support.clients import client_of
 from tests.support.cluster import (
@@ -191,7 +192,7 @@ def test_without_a_majority_nothing_is_promised(cluster: Cluster) -> None:
         wait_until(lambda: refusal() == "ServiceUnavailable", "a write is refused")
         started_s = time.perf_counter()
         assert refusal() == "ServiceUnavailable"
-        assert time.perf_counter() - started_s < 2
+        assert time.perf_counter() - started_s < PROPOSAL_TIMEOUT_S / 2, "the write timed out"
         with pytest.raises(ClientError, match="ServiceUnavailable"):
             client.get_object(Bucket="shared", Key="before")
         client.meta.events.register("before-call.s3", _ask_for_what_is_here)

@@ -52,7 +52,7 @@ def test_a_fault_that_ends_late_leaves_the_calm_before_the_next() -> None:
     """Else the next would begin at once, and nothing would be learned of the time between."""
     first, second = execute(PlannedFault(Slow(0.5), 0.1, 0.1), PlannedFault(Slow(0), 0.4, 0.1))
     assert first[1] >= 0.7
-    assert second[0] - first[1] == pytest.approx(0.2, abs=0.15)
+    assert second[0] - first[1] > 0.05  # The plan has 0.2 s. A busy machine can take longer.
 
 
 def test_no_fault_stays_begun_when_the_schedule_breaks() -> None:

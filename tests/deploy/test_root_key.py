@@ -89,7 +89,7 @@ def test_a_key_that_one_region_declares_after_down_replaces_the_key_of_all_regio
     assert "is up to date" in project.run("preview").out
     terminal.type("make down")
 
-    us["credentials"] = {"access_key_id": "root-2", "secret_access_key": "0123456789" * 4}
+    us["credentials"] = {"access_key_id": "root-2", "secret_access_key": "0123abcdef" * 4}
     project.declare(topology)
     terminal.type("make up")
 

@@ -34,7 +34,7 @@ QUICK_WORKLOADS = (
     "flush",
     "index checkpoints",
     "garbage",
-    "compaction",
+    "put packed",
     "periodic, rotation",
 )
 KINDS = (

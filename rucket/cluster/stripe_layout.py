@@ -2,7 +2,7 @@
 
 A blob does not fit if it has more fragments than there are slots, or too many fragments in one
 failure domain. It then tolerates fewer failures than it should. A blob with several slots also does
-not fit once the cluster has returned to one fragment per node.
+not fit once the cluster has returned to one fragment per node, unless rebalancing is paused.
 
 Re-encoding moves all of a blob's data, and a node that is marked out may still return with its
 fragments. While a node is out, a blob is therefore re-encoded only if it can no longer tolerate the
@@ -47,16 +47,21 @@ class StripeLayoutCheck:
     @property
     def nodes(self) -> object:
         """See `LayoutCheck.nodes`."""
-        return self._members.map, self._members.full_map
+        members = self._members
+        return members.map, members.full_map, members.is_rebalancing_enabled
 
     def is_too_wide(self, blob_id: bytes) -> bool:
         """See `LayoutCheck.is_too_wide`."""
+        members = self._members
+        is_converting = members.is_rebalancing_enabled and not members.map.policy.is_per_disk
+        return (is_converting and slot_count_of(blob_id) > 1) or self.is_at_risk(blob_id)
+
+    def is_at_risk(self, blob_id: bytes) -> bool:
+        """See `LayoutCheck.is_at_risk`."""
         coding, members = coding_of(blob_id), self._members
         if coding is None:
             return False
         profile, slot_count = Profile(*coding), slot_count_of(blob_id)
-        if slot_count > 1 and not members.map.policy.is_per_disk:
-            return True
         if members.map.can_place(profile, slot_count):
             return False
         if not members.full_map.can_place(profile, slot_count):

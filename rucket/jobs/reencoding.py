@@ -96,6 +96,10 @@ class LayoutCheck(Protocol):
         ...
 
     def is_too_wide(self, blob_id: bytes) -> bool:
+        """Returns whether a blob is at risk, or has more fragments per node than is now allowed."""
+        ...
+
+    def is_at_risk(self, blob_id: bytes) -> bool:
         """Returns whether a blob has too many fragments to spread safely across the cluster's nodes
         and failure domains.
         """
@@ -279,9 +283,10 @@ class ReencodeJob:
         return await self._context.index.offload(lambda: list(islice(scan, count)))
 
     async def _may_rewrite(self, candidate: _Candidate) -> bool:
-        is_at_risk = self._layout_check.is_too_wide(candidate.extent.blob_id)
-        if self._widening is None or not (is_at_risk or self._is_widening):
-            return is_at_risk
+        is_too_wide = self._layout_check.is_too_wide(candidate.extent.blob_id)
+        if self._widening is None or not (is_too_wide or self._is_widening):
+            return is_too_wide
+        is_at_risk = self._layout_check.is_at_risk(candidate.extent.blob_id)
         has_capacity = partial(self._widening.has_capacity, is_at_risk=is_at_risk)
         if await self._context.tasks.run_blocking(has_capacity):
             return True
@@ -312,8 +317,8 @@ class ReencodeJob:
         self._has_changed = self._has_skipped = self._has_scan_failed = False
         if count:
             _logger.info(
-                "re-encoding %d blobs, because the cluster no longer has enough nodes to spread "
-                "their fragments safely",
+                "re-encoding %d blobs, because their fragments no longer fit the cluster's nodes, "
+                "disks or placement settings",
                 count,
             )
         if count or self._is_widening:

@@ -85,6 +85,9 @@ class _Refitted:
         return [[finished[each.blob_id] for each in extents] for extents in named]
 
     # LayoutCheck
+    def is_at_risk(self, blob_id: bytes) -> bool:
+        return self.is_too_wide(blob_id)
+
     def is_too_wide(self, blob_id: bytes) -> bool:
         return blob_id in self.wide
 

@@ -308,6 +308,15 @@ def test_a_cluster_converts_its_blobs_and_converts_them_back(tmp_path):
         assert read(store.cluster.blobs[1], coded) == DATA
 
         store.publish(policy=PER_NODE)
+        members.is_rebalancing_enabled = False
+        refit(store.cluster, store.log)
+        assert store.live_blob() == coded
+
+        members.is_rebalancing_enabled = True
+        widening.has_capacity = lambda is_at_risk: is_at_risk
+        refit(store.cluster, store.log, widening=widening)
+        assert store.live_blob() == coded, "the conversion must leave space for clients"
+
         refit(store.cluster, store.log)
         assert coding_of(store.live_blob()) is None
         assert store.census(store.live_blob()).count() == 3

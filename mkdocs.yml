@@ -69,6 +69,7 @@ nav:
           - guides/clocks.md
           - guides/sizing.md
           - guides/overload.md
+          - guides/layouts.md
           - guides/one-machine.md
           - guides/devices.md
           - guides/proxies.md

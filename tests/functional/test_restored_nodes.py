@@ -113,7 +113,6 @@ def test_a_server_with_a_damaged_log_is_filled_by_the_others(cluster: Cluster) -
     assert kept.read_bytes() == b"?" * 4096
 
 
-@pytest.mark.slow
 def test_a_server_that_finds_its_index_damaged_builds_it_again(cluster: Cluster) -> None:
     """At work: a row that it reads for a write of others."""
     server = cluster.servers["two"]
@@ -131,7 +130,6 @@ def test_a_server_that_finds_its_index_damaged_builds_it_again(cluster: Cluster)
     assert not [*server.data_dir.glob("damaged-*/wal")]
 
 
-@pytest.mark.slow
 def test_two_damaged_servers_wait_as_they_are(cluster: Cluster) -> None:
     """The third one alone may lack what they have. Once one of them is repaired, it fills the
     other.

@@ -294,6 +294,14 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             None,
         ),
         (
+            "POST /_admin/v1/devices/{number}/replace",
+            (
+                "Puts the [empty disk](../guides/devices.md#replacing-a-disk) at the path of a "
+                "lost device into use. A single server gives up the objects on the lost disk."
+            ),
+            None,
+        ),
+        (
             "GET /_admin/v1/master-keys",
             (
                 "Returns the [state and usage](../guides/encryption.md#key-states) of all "

@@ -122,8 +122,8 @@ class RestoredDevices:
                 _new_id(),
                 known.path,
                 DeviceUse.REMOVED,
-                was_drained=known.is_forgotten,
-                is_forgotten=known.is_forgotten,
+                was_drained=known.is_forgotten or known.was_replaced,
+                is_forgotten=known.is_forgotten or known.was_replaced,
             )
             for known in self._known
             if known.number not in self._paths
@@ -133,7 +133,8 @@ class RestoredDevices:
             identity = DeviceIdentity(self._node_id, device_id, number)
             DEVICE_IDENTITY.write(self._disk, posixpath.join(path, IDENTITY_NAME), identity)
             relative = path.removeprefix(self._layout.root + "/")
-            devices.append(KnownDevice(number, device_id, relative))
+            was_replaced = any(each.was_replaced for each in self._known if each.number == number)
+            devices.append(KnownDevice(number, device_id, relative, was_replaced=was_replaced))
             if number:
                 self._disk.remove(posixpath.join(path, _RESTORING))
                 self._disk.sync_directory(path)

@@ -84,7 +84,7 @@ def _prepare_directory(settings: Settings, database: Database) -> Mark:
     directory.disk.make_directory(directory.log)  # Gateways test the disk there.
     bound = read_binding(directory.disk, directory.database_binding)
     if bound is None:
-        blob_ids = open_node_devices(directory, storage, has_peers=True).blobs.list_ids(None, 1)
+        blob_ids = open_node_devices(directory, has_peers=True).blobs.list_ids(None, 1)
         bound = join_database(database, owner_of(settings), random, has_blobs=bool(blob_ids))
         write_binding(directory.disk, directory.database_binding, bound)
     return bound

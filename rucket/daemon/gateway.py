@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from rucket.daemon.clock_watch import confirm_by_clients
 from rucket.daemon.declarations import DECLARATIONS
+from rucket.daemon.device_monitor import follow_device_flags
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
@@ -82,6 +83,7 @@ async def main(
     background = [
         spawn(recorder.run(parts.tasks), "request-recorder"),
         spawn(watch_devices(parts.tasks, parts.devices, UnresponsiveDeviceMetrics()), "devices"),
+        spawn(follow_device_flags(parts.tasks, parts.devices), "device-flags"),
         *(
             spawn(close_removed_segments(parts.tasks, number, blobs), "removed-segments")
             for number, blobs in parts.devices.by_number.items()

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NoReturn
 from rucket.backup.cluster_backup import clear_scratch
 from rucket.daemon.clock_watch import ClockWatch, trusted_time_file
 from rucket.daemon.declarations import DECLARATIONS
+from rucket.daemon.device_monitor import start_device_monitor
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import DiscoveredCluster, follow_members
 from rucket.daemon.telemetry.span_export import trace_background_work
@@ -103,6 +104,7 @@ async def main(
         spawn(clock_watch.run(trusted_time_file(resources.directory)), "clock-watch"),
         spawn(_publish_jobs(settings, parts, runner), "job-status"),
         spawn(build_monitor(settings, gateway, resources, work.index_freshness).run(), "monitor"),
+        *start_device_monitor(settings, gateway, parts.devices, resources.host),
         *start_health_probes(settings, gateway, resources, cluster),
     ]
     if traces is not None:

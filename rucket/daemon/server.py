@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from rucket.config.declarations import read_declarations
 from rucket.daemon.clock_watch import start_guard, trusted_time_file
 from rucket.daemon.declarations import DECLARATIONS
+from rucket.daemon.device_monitor import member_of
 from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import with_members, write_members
@@ -69,7 +70,7 @@ def run_server(
         settings = _check_data_and_addresses(settings)
         # These writes affect later starts, so they come after all checks. A refused start leaves
         # the format of the data directory unchanged.
-        prepare_node_devices(settings.storage)
+        prepare_node_devices(settings.storage, member=member_of(settings))
         mark_takeover(settings.storage.data_dir)
         register_master_key(settings)
         write_members(settings)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus.engine import check_engine
 from rucket.config.declarations import read_declarations
+from rucket.daemon.device_monitor import member_of
 from rucket.daemon.membership.discovery import build_finder
 from rucket.daemon.notification_sinks import check_targets
 from rucket.daemon.preflight import (
@@ -74,7 +75,7 @@ def check_data(settings: Settings) -> None:
     check_ownership(
         settings.storage.data_dir, [str(each.path) for each in settings.storage.devices]
     )
-    check_node_devices(settings.storage)
+    check_node_devices(settings.storage, member_of(settings))
     check_metadata_mode(settings)
     if not settings.cluster.is_enabled:
         check_standalone(settings.storage.directory, OsDisk())

@@ -180,12 +180,13 @@ class DataDirectory:
             return None
 
     def prepare(
-        self, clock: Clock, random: Random, *, finalizes_upgrades: bool = True
+        self, clock: Clock, random: Random, *, finalizes_upgrades: bool = True, node_id: str = ""
     ) -> NodeIdentity:
         """Initializes the directory as needed, upgrades its format and returns its identity.
 
         Args:
             finalizes_upgrades: if false, the format is unchanged until `upgrade_format` is called.
+            node_id: the node ID for a new directory. By default, the ID is random.
 
         Raises:
             DataDirectoryError: the directory has data but no identity, because it is damaged or
@@ -204,7 +205,7 @@ class DataDirectory:
                 if finalizes_upgrades
                 else (OLDEST_CLUSTER_VERSION, NEWEST_CLUSTER_VERSION)
             )
-            node_id = random.token_bytes(8).hex()
+            node_id = node_id or random.token_bytes(8).hex()
             identity = NodeIdentity(format_version, node_id, clock.wall_ms(), made_for)
             create_small_file(self._disk, self._identity, _encode(identity))
         return self.upgrade_format(

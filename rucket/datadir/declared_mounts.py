@@ -125,6 +125,21 @@ def location_in_file_system(disk: Disk, resolved_path: str) -> str:
     return posixpath.normpath(posixpath.join(roots.get(point, "/"), relative_path))
 
 
+def describe_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> str:
+    """Returns which directory of a file system is mounted where, for the mount that contains
+    `path`. An example is ``/ on /mnt/disk2``.
+
+    The result stays the same if another disk is mounted in the same way. It changes if the disk is
+    unmounted, even if a container's bind mount now shows the directory below the mount point.
+    """
+    text = _read(disk, MOUNTINFO)
+    mounted = mount_points(text)
+    point = next((each for each in _path_and_ancestors(resolve(path)) if each in mounted), "/")
+    entries = (line.split(" ") for line in text.split("\n") if line)
+    roots = {_unescaped(fields[4]): _unescaped(fields[3]) for fields in entries}
+    return f"{roots.get(point, '/')} on {point}"
+
+
 def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> DeclaredMount | None:
     """Returns the declared mount for `path` if it is not mounted, and None otherwise.
 

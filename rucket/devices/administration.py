@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from rucket.devices.node_devices import DeviceWatch, has_spread_replicas, open_node_devices
+from rucket.devices.recovery import DeviceRecovery
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
@@ -52,6 +53,7 @@ class DeviceAdministration(Devices):
         self._directory = directory
         self._rows_per_scan = rows_per_scan
         self._watch = DeviceWatch(directory.root)
+        self._recovery = DeviceRecovery(directory)
 
     @override
     def paths(self) -> Mapping[int, str]:
@@ -60,6 +62,7 @@ class DeviceAdministration(Devices):
 
     @override
     def check(self, number: int) -> DeviceView:
+        self._recovery.detect_loss(number)
         return self._watch.check(number)
 
     @override
@@ -108,6 +111,10 @@ class DeviceAdministration(Devices):
         elif balance < 0:
             objects.append(LostObject(UNIDENTIFIED.bucket, UNIDENTIFIED.key))
         return LostObjectPage(tuple(objects), next_marker)
+
+    @override
+    def replace(self, number: int) -> None:
+        self._recovery.replace(number)
 
     @override
     def forget(self, number: int) -> None:

@@ -7,16 +7,18 @@ import logging
 import os
 import posixpath
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from typing_extensions import override
 
+from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.config.storage import PackedSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.devices.file_caches import open_segments_max
+from rucket.devices.previous_node import ClusterMember, PreviousNode, find_previous_node
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import separate_disk_keys
 from rucket.jobs.compaction import Compaction
@@ -36,6 +38,7 @@ from rucket.store.blobs.device_preparation import (
     prepare_devices,
     read_registry,
     record_drained,
+    write_registry,
 )
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
 from rucket.store.blobs.draining import DeviceDrain
@@ -85,7 +88,7 @@ def device_disks(
     return host.disk_keys(paths)
 
 
-def check_node_devices(storage: StorageSettings) -> None:
+def check_node_devices(storage: StorageSettings, member: ClusterMember | None = None) -> None:
     """Runs the checks of `prepare_node_devices` without writing anything.
 
     Raises:
@@ -95,15 +98,25 @@ def check_node_devices(storage: StorageSettings) -> None:
     directory = storage.directory
     identity = directory.check()
     paths = _paths_to_use(disk, directory, storage)
-    node_id = "" if identity is None else identity.node_id
-    check_devices(disk, directory.devices, node_id, paths, SystemRandom())
+    if identity is None and member is not None:
+        previous = find_previous_node(directory, paths, member)
+    else:
+        previous = PreviousNode("" if identity is None else identity.node_id)
+    check_devices(
+        disk, directory.devices, previous.node_id, paths, SystemRandom(), previous.registry
+    )
 
 
-def prepare_node_devices(storage: StorageSettings, host: Host = SYSTEM_HOST) -> None:
+def prepare_node_devices(
+    storage: StorageSettings, host: Host = SYSTEM_HOST, member: ClusterMember | None = None
+) -> None:
     """Initializes the data directory and new devices, and checks existing devices.
 
-    The supervisor calls this at startup. The device states determined here remain in effect until
-    the server restarts.
+    The supervisor calls this at startup.
+
+    Args:
+        member: identifies a cluster node, which may rejoin with its devices if the data directory
+            is new.
 
     Raises:
         DataDirectoryError: a device is unusable. The message explains the fix.
@@ -111,7 +124,12 @@ def prepare_node_devices(storage: StorageSettings, host: Host = SYSTEM_HOST) -> 
     """
     disk, random = host.open_disk(), host.random
     directory = host.directory(storage.data_dir)
-    identity = directory.prepare(host.clock, random, finalizes_upgrades=storage.finalizes_upgrades)
+    node_id = ""
+    if member is not None and directory.check() is None:
+        node_id = _rejoin(directory, storage, member, host)
+    identity = directory.prepare(
+        host.clock, random, finalizes_upgrades=storage.finalizes_upgrades, node_id=node_id
+    )
     paths = _paths_to_use(disk, directory, storage)
     for device in storage.devices:
         if str(device.path) not in paths:
@@ -121,12 +139,45 @@ def prepare_node_devices(storage: StorageSettings, host: Host = SYSTEM_HOST) -> 
                 "that path",
                 device.path,
             )
-    node = DeviceOwner(
-        identity.node_id,
-        lambda known: open_device(known.number, known.path, storage.packed, host=host).prepare(),
-    )
+    node = device_owner(identity.node_id, host)
     draining = [str(device.path) for device in storage.devices if device.draining]
     prepare_devices(disk, directory.devices, node, paths, random, draining)
+
+
+def device_owner(node_id: str, host: Host = SYSTEM_HOST) -> DeviceOwner:
+    """Returns the node that creates the blob directories on its devices."""
+    return DeviceOwner(
+        node_id, lambda known: open_device(known.number, known.path, host=host).prepare()
+    )
+
+
+def _rejoin(
+    directory: DataDirectory, storage: StorageSettings, member: ClusterMember, host: Host
+) -> str:
+    """Restores the registry of a lost data directory, and returns that directory's node ID.
+
+    The caller writes the node ID last, so an interrupted start repeats this step.
+    """
+    paths = [str(device.path) for device in storage.devices]
+    previous = find_previous_node(directory, paths, member)
+    if not previous.node_id:
+        return ""
+    directory.disk.make_directory(directory.root)
+    write_registry(directory.disk, directory.devices, previous.registry)
+
+    def has_blobs(known: KnownDevice) -> bool:
+        with suppress(FileNotFoundError, DeviceError):
+            return bool(open_device(known.number, known.path, host=host).list_ids(None, 1))
+        return False
+
+    if member.uses_raft and any(map(has_blobs, previous.registry)):
+        record_lost_data(directory.disk, directory.raft_log)  # It must not start a new cluster.
+    _logger.warning(
+        "the data directory %s is new, but the devices hold the data of an earlier node. This "
+        "node is rejoining its cluster with those devices",
+        directory.root,
+    )
+    return previous.node_id
 
 
 def _paths_to_use(disk: Disk, directory: DataDirectory, storage: StorageSettings) -> list[str]:
@@ -179,6 +230,7 @@ def open_device(
     *,
     device_count: int = 1,
     lists_from_summaries: bool = False,
+    has_identity: bool = False,
 ) -> DeviceBlobs:
     """Builds a device's blob store without any I/O.
 
@@ -198,7 +250,9 @@ def open_device(
         open_max=open_segments_max(device_count),
         lists_from_summaries=lists_from_summaries,
     )
-    files = FileBlobs(disk, path, number, random, deferred_sync, is_placed_locally)
+    files = FileBlobs(
+        disk, path, number, random, deferred_sync, is_placed_locally, has_identity=has_identity
+    )
     return DeviceBlobs(files, segments, settings.blob_size_bytes_max, deferred_sync)
 
 
@@ -221,6 +275,7 @@ class NodeDevices:
     Attributes:
         forgotten: identifies the blobs on devices that an operator has declared lost (`rucket
             admin device forget`).
+        replaced: the same for the disks that a single server has replaced, by device number.
     """
 
     blobs: NodeBlobs
@@ -231,6 +286,7 @@ class NodeDevices:
     forgotten: tuple[ForgottenBlobs, ...]
     flags: DeviceFlags
     draining: tuple[KnownDevice, ...]
+    replaced: dict[int, ForgottenBlobs] = field(default_factory=dict)
 
     def deferred_syncs(self) -> dict[int, DeferredSync]:
         """Returns the syncer of each device with deferred syncs, by device number."""
@@ -249,7 +305,17 @@ class NodeDevices:
 
     def is_forgotten(self, blob_id: BlobId) -> bool:
         """Whether a missing blob may have been on a device that an operator has declared lost."""
-        return any(each.may_have_stored(blob_id) for each in self.forgotten)
+        return any(
+            each.may_have_stored(blob_id) for each in (*self.forgotten, *self.replaced.values())
+        )
+
+    def follow_flags(self) -> None:
+        """Takes note of returned devices, and closes the files on lost devices, so that their disks
+        can be unmounted. This call blocks.
+        """
+        for number, blobs in self.by_number.items():
+            if self.flags.has(number, DeviceFlag.LOST):
+                blobs.reset()
 
     def close(self) -> None:
         """Syncs all blobs and closes open files. This call blocks.
@@ -375,6 +441,7 @@ def open_node_devices(
     host: Host = SYSTEM_HOST,
     opens_fragments: bool = False,
     reads_all_headers: bool = False,
+    flags: DeviceFlags | None = None,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
 
@@ -388,6 +455,7 @@ def open_node_devices(
         opens_fragments: see `NodeBlobs`. `has_peers` implies this option.
         reads_all_headers: whether listings ignore summaries. They always do so in read-only use
             and on a draining device.
+        flags: the flags of other handles in this process, which then notice returns together.
 
     Raises:
         CorruptionError, UnknownFormatError: the device registry cannot be read.
@@ -398,7 +466,7 @@ def open_node_devices(
     devices: list[BlobDevice] = []
     by_number: dict[int, DeviceBlobs] = {}
     directories: dict[int, str] = {}
-    flags = DeviceFlags(disk, directory.devices.flags, is_read_only=storage is None)
+    flags = flags or DeviceFlags(disk, directory.devices.flags, is_read_only=storage is None)
     unsynced = None if sync.is_always else UnsyncedMetrics()
     registry = read_registry(disk, directory.devices)
     uses_summaries = storage is not None and not reads_all_headers
@@ -426,6 +494,7 @@ def open_node_devices(
             host,
             device_count=device_count,
             lists_from_summaries=uses_summaries and known.accepts_blobs,
+            has_identity=bool(known.device_id),
         )
         is_default = known.path == directory.devices.default_device
         root = directory.root if is_default else known.path
@@ -473,6 +542,19 @@ def open_node_devices(
     has_moved_blobs = any(known.was_drained for known in registry) or (
         not has_peers and any(number and _has_replicas(each) for number, each in by_number.items())
     )
+    replaced: dict[int, ForgottenBlobs] = {}
+
+    def note_replacements(known_devices: Iterable[KnownDevice]) -> None:
+        for each in known_devices:
+            if each.was_replaced and not has_peers:
+                lost = ForgottenBlobs(each.number, drained, had_replicas=had_replicas)
+                replaced[each.number] = lost
+
+    def explain_missing(blob_id: BlobId) -> None:
+        for each in tuple(replaced.values()):
+            each.explain_replaced(blob_id)
+
+    note_replacements(registry)
     node_blobs = NodeBlobs(
         devices,
         disk,
@@ -484,6 +566,7 @@ def open_node_devices(
         has_replicas=has_peers,
         cluster_version=cluster_version,
         opens_fragments=has_peers or opens_fragments,
+        explain_missing=explain_missing,
     )
     quarantines = {
         number: FileQuarantine(disk, by_number[number], path)
@@ -494,6 +577,18 @@ def open_node_devices(
         known for known in registry if known.use in (DeviceUse.DRAINING, DeviceUse.DRAINED)
     )
     paths = {device.number: device.path for device in devices if device.number in by_number}
+    usable = set(present)
+
+    def on_return(number: int) -> None:
+        if number in by_number:
+            by_number[number].reset()
+            usable.add(paths[number])
+            capacity_bytes = _capacity_bytes(disk, paths[number]) if has_peers else 1
+            keys = device_disks(sorted(usable), storage, host)
+            node_blobs.device_returned(number, capacity_bytes, keys)
+            note_replacements(read_registry(disk, directory.devices))
+
+    flags.on_return(on_return)
     return NodeDevices(
         node_blobs,
         by_number,
@@ -503,6 +598,7 @@ def open_node_devices(
         tuple(forgotten.values()),
         flags,
         draining,
+        replaced,
     )
 
 

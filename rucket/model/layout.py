@@ -94,7 +94,7 @@ _PACKED: Final = Layout(
 )
 _QUARANTINE: Final = Layout(_replaceable(rf"{_BLOB_ID}(?:\.json)?"))
 DEVICE: Final = Layout(
-    _replaceable(r"device\.json|probe|restoring|used-by-root"),
+    _replaceable(r"(?:device|owner)\.json|probe|restoring|used-by-root"),
     {"files": BLOB_SHARDS, "foreign": FOREIGN_BLOBS, "packed": _PACKED, "quarantine": _QUARANTINE},
 )
 
@@ -134,7 +134,7 @@ _STATE: Final = Layout(
     },
 )
 WATERMARKS: Final = Layout(f"(?:gateway|backup)-{_hex(16)}")
-DEVICE_FLAGS: Final = Layout(r"[0-9]+\.(?:failed|lost)|registry\.lock")
+DEVICE_FLAGS: Final = Layout(r"[0-9]+(?:\.[0-9]+)?\.(?:failed|lost|returned)|registry\.lock")
 # Earlier releases kept the files of the Prometheus client's multiprocess mode here.
 METRICS: Final = Layout(
     _replaceable(r"(?:status|monitor)\.json")

@@ -111,11 +111,13 @@ RUNBOOKS: Final = {
         "devices.md#when-a-device-fails",
         "Run `rucket admin device list` on the node, and check `dmesg` and the disk's SMART "
         "status.",
-        "If the disk is healthy, mount it or correct its permissions, and restart the server.",
-        "If the disk is failing but readable, stop the server and copy the directory to a new "
-        "disk with `cp -a`. Mount the new disk at the same path, and start the server.",
-        "If the disk is unreadable, run `rucket admin device forget --help` to see how to "
-        "declare its data permanently lost.",
+        "If the disk is healthy but unmounted, mount it. The server uses it again within seconds. "
+        "If the device stays `failed`, correct the cause and restart the server.",
+        "In a cluster, mount an empty disk at the same path. The node refills it by itself.",
+        "On a single server, save a readable disk first. Stop the server, copy the directory to a "
+        "new disk with `cp -a`, mount that disk at the same path, and start the server.",
+        "If a single server's disk is unreadable, mount an empty disk and run `rucket admin device "
+        "replace`. To continue without a disk, see `rucket admin device forget --help`.",
     ),
     "RucketDevicesUnprotected": _runbook(
         "one-machine.md#giving-an-existing-store-parity",

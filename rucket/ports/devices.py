@@ -79,6 +79,15 @@ class Devices(Protocol):
         """
         ...
 
+    def replace(self, number: int) -> None:
+        """Lets the empty disk at the path of a lost device take over. Durable on return.
+
+        Raises:
+            InvalidRequest: the path does not lead to an empty, writable and mounted disk.
+            StorageFullError, DeviceError: the change cannot be written.
+        """
+        ...
+
     def forget(self, number: int) -> None:
         """Unregisters a lost device. The change is durable on return.
 

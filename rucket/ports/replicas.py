@@ -122,6 +122,13 @@ class ReplicaStore(Blobs, Protocol):
         """Checks all devices, and returns the device number of each one that is lost."""
         ...
 
+    def return_count(self) -> int:
+        """Returns how often a device had come back or been replaced when `lost_devices` last ran.
+
+        Does not block.
+        """
+        ...
+
     def accepts_replicas(self) -> bool:
         """Whether any device is writable, regardless of its free space."""
         ...

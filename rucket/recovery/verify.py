@@ -148,6 +148,11 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
             )
         if known.use is DeviceUse.REMOVED:
             continue
+        if known.was_replaced:
+            report.notes.append(
+                f"the disk of device {known.number} ({known.path}) was replaced: blobs that are "
+                "missing from that device count as lost with the previous disk, and are not listed"
+            )
         path = f"{known.path}/{IDENTITY_NAME}"
         try:
             identity = read_identity(disk, path)

@@ -47,9 +47,25 @@ _FORGET_EPILOG: Final = """Examples:
 Exit codes: 0 on success, 1 if nothing was changed because --yes is missing or the server refused.
 """
 
-app = command_group(
-    "device", "List the storage devices of a server, or declare a device permanently lost."
-)
+_REPLACE_HELP: Final = """Use the empty disk that is mounted at the path of a lost device.
+
+No restart is needed. A cluster node refills the disk from the other nodes. It usually finds the
+disk by itself within seconds, and this command then has nothing to do.
+
+A single server has no other copy of the lost disk's objects. The command lists those objects, and
+changes nothing unless you pass --yes.
+"""
+
+_REPLACE_EPILOG: Final = """Examples:
+
+\b
+  rucket admin device replace /mnt/disk2
+  rucket admin device replace 2 --yes
+
+Exit codes: 0 on success, 1 if nothing was changed because --yes is missing or the server refused.
+"""
+
+app = command_group("device", "List, replace or forget the storage devices of a server.")
 
 
 @app.command("list")
@@ -93,15 +109,8 @@ def forget(
 ) -> None:
     """Declare a device permanently lost."""
     client = connect(endpoint, config)
-    number = _number_of(client, name)
-    lost: list[dict[str, Any]] = []
-    peers_have_replicas = False
-    for response in pages(client, "devices", str(number), "losses"):
-        peers_have_replicas = response["others_have_copies"]
-        lost += response["objects"]
-        if output is Format.TEXT:
-            for each in response["objects"]:
-                typer.echo(f"LOST  {one_line(_describe(each))}")
+    number = int(_find(client, name)["number"])
+    lost, peers_have_replicas = _list_losses(client, number, output)
     if yes:
         client.request("DELETE", "devices", str(number))
     if output is Format.JSON:
@@ -120,11 +129,61 @@ def forget(
         raise typer.Exit(_EXIT_NOT_CONFIRMED)
 
 
-def _number_of(client: AdminClient, name: str) -> int:
-    devices = client.request("GET", "devices")["devices"]
+@app.command("replace", help=_REPLACE_HELP, epilog=_REPLACE_EPILOG)
+def replace(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The device's number or path.")],
+    *,
+    yes: Annotated[
+        bool, typer.Option("--yes", help="Give up the objects that only the lost disk stores.")
+    ] = False,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """Use the empty disk that is mounted at the path of a lost device."""
+    client = connect(endpoint, config)
+    device = _find(client, name)
+    number, is_in_use = int(device["number"]), device["state"] == "ok"
+    lost: list[dict[str, Any]] = []
+    message = f"device {number} is already in use, so there is nothing to replace"
+    if not is_in_use:
+        lost, peers_have_replicas = _list_losses(client, number, output)
+        message = f"nothing was changed: pass --yes to give up {len(lost)} objects"
+        if yes or not lost:
+            client.request("POST", "devices", str(number), "replace")
+            is_in_use = True
+            outcome = (
+                "repair is refilling it" if peers_have_replicas else f"{len(lost)} objects are lost"
+            )
+            message = f"device {number} is in use on its new disk, and {outcome}"
+    if output is Format.JSON:
+        print_json({"device": number, "is_in_use": is_in_use, "lost": lost})
+    else:
+        typer.echo(message)
+    if not is_in_use:
+        raise typer.Exit(_EXIT_NOT_CONFIRMED)
+
+
+def _list_losses(
+    client: AdminClient, number: int, output: Format
+) -> tuple[list[dict[str, Any]], bool]:
+    """Prints and returns the objects of a lost device, and whether other nodes have replicas."""
+    lost: list[dict[str, Any]] = []
+    peers_have_replicas = False
+    for response in pages(client, "devices", str(number), "losses"):
+        peers_have_replicas = response["others_have_copies"]
+        lost += response["objects"]
+        if output is Format.TEXT:
+            for each in response["objects"]:
+                typer.echo(f"LOST  {one_line(_describe(each))}")
+    return lost, peers_have_replicas
+
+
+def _find(client: AdminClient, name: str) -> dict[str, Any]:
+    devices: list[dict[str, Any]] = client.request("GET", "devices")["devices"]
     for each in devices:
         if name in (str(each["number"]), each["path"]):
-            return int(each["number"])
+            return each
     known = ", ".join(f"{each['number']} ({each['path']})" for each in devices)
     raise ConfigurationError(f"there is no device {name}. Known devices: {known}")
 

@@ -212,7 +212,7 @@ class ReplicaRepairer:
         self._saved_position = -1
         self._saved_s = float("-inf")
         self._has_read_log = self._has_dropped = self._was_current = False
-        self._lost_devices: frozenset[int] = frozenset()
+        self._device_state: tuple[frozenset[int], int] = (frozenset(), 0)
         self._unverified: list[BlobId] = []
         self._is_inconclusive = False
         self._unreachable: set[str] = set()
@@ -332,10 +332,14 @@ class ReplicaRepairer:
     def _follow_changes(self, *, is_current: bool) -> None:
         """Starts a scan for missing blobs if the placement or the devices have changed."""
         self._removal.is_settled()
-        lost_devices = self._ports.local.lost_devices()
+        device_state = self._read_device_state()
         has_changed = self._comparison.follow_placement()
-        if self._lost_devices != lost_devices:
-            self._lost_devices = lost_devices
+        if self._has_device_returned():
+            # The comparison lists the blobs again that the device has not brought back.
+            for blob_id in [each for each in self._missing if not self._is_damaged(each)]:
+                del self._missing[blob_id]
+        if self._device_state != device_state:
+            self._device_state = device_state
             self._needs_comparison = has_changed = True
         if has_changed:
             self._unlisted = None
@@ -376,7 +380,15 @@ class ReplicaRepairer:
     def _has_new_losses(self) -> bool:
         """Returns whether a file or a device was lost after the current pass had started."""
         is_reported = bool(self._removed or self._reported_damaged)
-        return is_reported or self._lost_devices != self._ports.local.lost_devices()
+        return is_reported or self._device_state != self._read_device_state()
+
+    def _has_device_returned(self) -> bool:
+        """Returns whether a device has come back since the current pass started."""
+        return self._device_state[1] != self._ports.local.return_count()
+
+    def _read_device_state(self) -> tuple[frozenset[int], int]:
+        """Returns a value that also changes if a disk is lost and replaced between two calls."""
+        return self._ports.local.lost_devices(), self._ports.local.return_count()
 
     def _report_if_due(self) -> None:
         if self._ports.clock.monotonic_s() - self._reported_s >= _REPORT_INTERVAL_S:
@@ -610,6 +622,8 @@ class ReplicaRepairer:
         If the list is full and no blob could be repaired, the list is cleared so that other blobs
         can be tried. A later comparison finds the dropped blobs again.
         """
+        if self._has_device_returned():
+            return
         missing_count = len(self._missing)
         if missing_count > BLOBS_PER_CENSUS:
             yield from self._survey()
@@ -652,7 +666,9 @@ class ReplicaRepairer:
         return [list(self._untried)] if is_short else list(levels.values())
 
     def _needs_new_pass(self) -> bool:
-        """Returns whether the placement has changed, or more blobs can now be listed."""
+        """Returns whether the placement or a device has changed, or more blobs can be listed."""
+        if self._has_device_returned():
+            return True
         may_list = self._was_current and self._unlisted is None and self._awaits_earlier_writes()
         if may_list and self._ports.clock.monotonic_s() >= self._earlier_writes_due_s:
             return True

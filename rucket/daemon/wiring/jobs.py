@@ -156,6 +156,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             members,
             report_missing,
             ports.is_scanner,
+            flags=ports.devices.flags,
         )
         jobs.append(scrubber.job())
     jobs.append(build_events(settings, ports))

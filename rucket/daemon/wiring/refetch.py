@@ -39,7 +39,8 @@ def build_refetch(
         if ports.cluster is not None:
             return ""
         lost = [each for each in devices.by_number if devices.flags.has(each, DeviceFlag.LOST)]
-        return f"{lost} {len(devices.forgotten)}"
+        returns = devices.flags.return_count
+        return f"{lost} {len(devices.forgotten)}" + (f" {returns}" if returns else "")
 
     jobs = [
         RefetchJob(context, VersionFetcher(context, sources, space.claim), metrics).job(),

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.service.geo.old_state import OldStateGuard
     from rucket.store.blobs.device_blobs import DeviceBlobs
+    from rucket.store.blobs.device_flags import DeviceFlags
 
 _SECONDS_PER_DAY = 24 * 60 * 60
 _STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled
@@ -119,12 +120,13 @@ def build_scrubber(
     members: Members | None = None,
     report_missing: Callable[[BlobId], None] | None = None,
     scans_rows: Callable[[], bool] = lambda: True,
+    flags: DeviceFlags | None = None,
 ) -> Scrubber:
     """Builds the scrubber for the maintenance process.
 
     `replace` repairs a damaged blob from other nodes. `report_missing` is called for each replica
     that belongs on this node but is missing. On a standalone server, `replace` and `members` are
-    None.
+    None. `flags` are the device flags of this process.
     """
 
     def is_holder(blob_id: BlobId) -> bool:
@@ -137,6 +139,7 @@ def build_scrubber(
         has_peers=settings.cluster.is_enabled,
         host=resources.host,
         reads_all_headers=True,
+        flags=flags,
     )
     has_regions = bool(context.settings.other_regions)
     has_several_devices = len(devices.by_number) > 1

@@ -62,6 +62,18 @@ async def forget_device(context: ServiceContext, number: int) -> None:
     await context.tasks.run_blocking(_devices(context).forget, number)
 
 
+async def replace_device(context: ServiceContext, number: int) -> None:
+    """Puts the empty disk at the path of a lost device into use.
+
+    Raises:
+        InvalidArgument: The device does not exist.
+        InvalidRequest: The device is not lost, or the path does not lead to an empty disk.
+    """
+    await _require_lost(context, number)
+    pending = context.tasks.run_on_device(number, _devices(context).replace, number)
+    await context.tasks.await_device(number, pending)
+
+
 async def _require_lost(context: ServiceContext, number: int) -> None:
     if context.settings.is_machine_node:
         raise InvalidRequest(

@@ -216,6 +216,12 @@ class DeferredSync:
             finally:
                 batch.close()
 
+    def reset(self) -> None:
+        """Gives up the unsynced blobs of a lost disk, and accepts blobs again after a failure."""
+        with self._lock:
+            batch, self._batch, self._failure = self._batch, _Batch(), None
+        batch.close()
+
     def _fail(self, error: OperatingError) -> None:
         with self._lock:
             self._failure = error

@@ -84,6 +84,15 @@ class DeviceBlobs(DeviceBlobStore):
             self.packed.close()
             self.mirrors.close()
 
+    def reset(self) -> None:
+        """Lets go of everything on the current disk, so that later calls use the path again."""
+        if self.deferred_sync is not None:
+            self.deferred_sync.reset()
+        self.files.reset()
+        self.packed.reset()
+        self.mirrors.directory.reset()
+        self.mirrors.close()
+
     def close_removed(self) -> None:
         """See `PackedBlobs.close_removed`."""
         self.packed.close_removed()

@@ -19,7 +19,8 @@ All devices are checked before anything is written, so they are unchanged if the
 start. The server needs at least one device to start. It logs lost devices and continues without
 them, because serving the remaining blobs is better than an outage. Each accepted device is tested
 by writing and syncing a probe file. A device that fails the test is used read-only. Device 0 is the
-blob directory inside the data directory, if that directory was ever used.
+blob directory inside the data directory, if that directory was ever used. A device that is not
+confirmed yet (`rucket.devices.rejoining`) counts as lost, and nothing is written to it.
 
 The registry also records the state of each device (`DeviceUse`), derived from the configuration:
 
@@ -120,7 +121,8 @@ def read_registry(disk: Disk, paths: DevicePaths) -> tuple[KnownDevice, ...]:
     return tuple(replace(device, path=posixpath.join(paths.root, device.path)) for device in known)
 
 
-def _write_registry(disk: Disk, paths: DevicePaths, devices: Sequence[KnownDevice]) -> None:
+def write_registry(disk: Disk, paths: DevicePaths, devices: Sequence[KnownDevice]) -> None:
+    """Durably replaces the registry. While the server runs, use `update_registry_entry`."""
     root = paths.root + "/"
     relative = tuple(replace(each, path=each.path.removeprefix(root)) for each in devices)
     DEVICE_REGISTRY.write(disk, paths.registry, relative)
@@ -132,7 +134,7 @@ def record_drained(disk: Disk, paths: DevicePaths, number: int) -> None:
     Raises:
         StorageFullError, DeviceError: The registry cannot be updated at the moment.
     """
-    _update_registry_entry(
+    update_registry_entry(
         disk, paths, number, lambda device: replace(device, use=DeviceUse.DRAINED)
     )
 
@@ -143,7 +145,7 @@ def record_forgotten(disk: Disk, paths: DevicePaths, number: int) -> None:
     After the next start, the lost blobs may be stored on any device when they are fetched again
     from other nodes. Raises the same errors as `record_drained`.
     """
-    _update_registry_entry(
+    update_registry_entry(
         disk,
         paths,
         number,
@@ -151,7 +153,7 @@ def record_forgotten(disk: Disk, paths: DevicePaths, number: int) -> None:
     )
 
 
-def _update_registry_entry(
+def update_registry_entry(
     disk: Disk, paths: DevicePaths, number: int, change: Callable[[KnownDevice], KnownDevice]
 ) -> None:
     """Updates the registry entry of a device at runtime, under a lock shared between processes."""
@@ -166,7 +168,7 @@ def _update_registry_entry(
             raise DeviceError(f"{paths.registry} is being changed by another process. Try again")
         devices = read_registry(disk, paths)
         changed = [change(each) if each.number == number else each for each in devices]
-        _write_registry(disk, paths, changed)
+        write_registry(disk, paths, changed)
     finally:
         lock.close()
 
@@ -210,7 +212,12 @@ def prepare_devices(
 
 
 def check_devices(
-    disk: Disk, paths: DevicePaths, node_id: str, configured: Sequence[str], random: Random
+    disk: Disk,
+    paths: DevicePaths,
+    node_id: str,
+    configured: Sequence[str],
+    random: Random,
+    recovered: Sequence[KnownDevice] = (),
 ) -> None:
     """Checks whether `prepare_devices` would refuse the devices, without writing anything.
 
@@ -218,13 +225,59 @@ def check_devices(
         node_id: The expected owner of the devices. Empty for a new node, which has no devices yet.
         configured: The device directories. If empty, the default device in the data directory is
             used.
+        recovered: The registry that a rejoining node will write before it prepares its devices.
 
     Raises:
         DataDirectoryError, CorruptionError: See `prepare_devices`.
     """
     flags = DeviceFlags(disk, paths.flags, is_read_only=True)
     node = DeviceOwner(node_id, lambda _: None)
-    _Preparation(disk, paths, node, random, flags).check(configured)
+    _Preparation(disk, paths, node, random, flags).check(configured, recovered)
+
+
+def create_identity(disk: Disk, path: str, identity: DeviceIdentity) -> None:
+    """Turns a directory into a device. The identity is durable on return.
+
+    Raises:
+        StorageFullError, DeviceError: The directory cannot be written.
+    """
+    disk.make_directory(path)
+    create_small_file(disk, posixpath.join(path, IDENTITY_NAME), DEVICE_IDENTITY.encode(identity))
+
+
+def list_and_check_writable(disk: Disk, path: str) -> list[str]:
+    """Lists a directory's content and checks that the directory is writable.
+
+    For a missing directory, checks the nearest existing parent and returns an empty list.
+
+    Raises:
+        StorageFullError, DeviceError: The directory cannot be read or written.
+    """
+    try:
+        names = list_content(disk, path, layout.DEVICE)
+    except FileNotFoundError:
+        parent = posixpath.dirname(path)
+        if parent != path:
+            list_and_check_writable(disk, parent)
+        return []
+    disk.create_unnamed(path).close()
+    return names
+
+
+def probe_device(disk: Disk, node: DeviceOwner, device: KnownDevice) -> str:
+    """Creates the directories of a device and tests a write. Returns the error message, if any."""
+    try:
+        node.make_directories(device)
+        path = posixpath.join(device.path, _PROBE_NAME)
+        with contextlib.suppress(FileNotFoundError):
+            disk.remove(path)
+        create_small_file(disk, path, _PROBE)
+        disk.remove(path)
+    except StorageFullError as error:
+        _logger.warning("device %d (%s) is full: %s", device.number, device.path, error)
+    except (FileNotFoundError, DeviceError) as error:
+        return str(error)
+    return ""
 
 
 class _Preparation:
@@ -239,7 +292,7 @@ class _Preparation:
         self._disk = disk
         self._paths = paths
         self._node_id = node.node_id
-        self._make_directories = node.make_directories
+        self._node = node
         self._random = random
         self._flags = flags
         self._known: dict[int, KnownDevice] = {}
@@ -247,9 +300,9 @@ class _Preparation:
         self._previous_registry: tuple[KnownDevice, ...] = ()
         self._pending_logs: list[tuple[int, str]] = []
 
-    def check(self, configured: Sequence[str]) -> list[str]:
+    def check(self, configured: Sequence[str], recovered: Sequence[KnownDevice] = ()) -> list[str]:
         """Checks all devices, and returns the directories to initialize as new devices."""
-        self._previous_registry = self._read_known()
+        self._previous_registry = self._read_known(recovered)
         # Devices with an identity are checked first. A new device must not reuse the number of a
         # device that an interrupted start created but did not register.
         new = [
@@ -287,14 +340,14 @@ class _Preparation:
         self._update_states(configured, draining)
         devices = tuple(self._known[number] for number in sorted(self._known))
         if devices != self._previous_registry:
-            _write_registry(self._disk, self._paths, devices)
+            write_registry(self._disk, self._paths, devices)
         for device in devices:
             if device.number in self._present:
                 self._prepare(device)
         return devices
 
-    def _read_known(self) -> tuple[KnownDevice, ...]:
-        devices = read_registry(self._disk, self._paths)
+    def _read_known(self, recovered: Sequence[KnownDevice]) -> tuple[KnownDevice, ...]:
+        devices = tuple(recovered) or read_registry(self._disk, self._paths)
         if not devices[0].device_id:
             # Device 0 has not been registered yet, and may not exist.
             if not self._exists(devices[0].path):
@@ -334,10 +387,17 @@ class _Preparation:
     def _accept(self, path: str, identity: DeviceIdentity) -> None:
         number = identity.number
         known = self._known.get(number)
+        if not self._node_id:
+            raise DataDirectoryError(
+                f"the device {path} belongs to the node {identity.node_id}, but the data directory "
+                f"{self._paths.root} is new. A single server cannot use its devices without their "
+                "metadata. Mount the original data directory or restore a backup, or remove the "
+                "path from storage.devices"
+            )
         if identity.node_id != self._node_id:
             raise DataDirectoryError(
                 f"the device {path} belongs to the node {identity.node_id}, but this node is "
-                f"{self._node_id or 'a new one'}. Mount this node's device at {path}, or remove "
+                f"{self._node_id}. Mount this node's device at {path}, or remove "
                 "the path from storage.devices"
             )
         if number in self._present:
@@ -359,6 +419,8 @@ class _Preparation:
                 "that backup. Specify an empty device in storage.devices, or clear that setting "
                 "(RUCKET__STORAGE__DEVICES='[]')"
             )
+        if known is not None and known.replaced().device_id == identity.device_id:
+            known = known.replaced()  # A crash has interrupted the replacement.
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(
                 f"the device at {path} has the number {number}, but that number belongs to the "
@@ -392,7 +454,7 @@ class _Preparation:
         """Raises if a directory cannot become a device."""
         is_default = path == self._paths.default_device
         try:
-            found = self._list_and_check_writable(path)
+            found = list_and_check_writable(self._disk, path)
         except (DeviceError, StorageFullError) as error:
             raise _unusable(path, error) from error
         # A restore leaves blobs in the default device, and the first start creates its identity.
@@ -402,21 +464,6 @@ class _Preparation:
                 f", or move {found[0]!r} and any other content elsewhere"
             )
 
-    def _list_and_check_writable(self, path: str) -> list[str]:
-        """Lists a directory's content and checks that the directory is writable.
-
-        For a missing directory, checks the nearest existing parent and returns an empty list.
-        """
-        try:
-            names = list_content(self._disk, path, layout.DEVICE)
-        except FileNotFoundError:
-            parent = posixpath.dirname(path)
-            if parent != path:
-                self._list_and_check_writable(parent)
-            return []
-        self._disk.create_unnamed(path).close()
-        return names
-
     def _gets_number_zero(self, path: str) -> bool:
         """Returns whether a new device gets number 0, which is reserved for the default device."""
         first = self._known.get(0)
@@ -425,14 +472,10 @@ class _Preparation:
 
     def _initialize(self, path: str) -> None:
         number = 0 if self._gets_number_zero(path) else max([0, *self._known]) + 1
+        device_id = self._random.token_bytes(_DEVICE_ID_SIZE_BYTES).hex()
+        identity = DeviceIdentity(self._node_id, device_id, number)
         try:
-            self._disk.make_directory(path)
-            identity = DeviceIdentity(
-                self._node_id, self._random.token_bytes(_DEVICE_ID_SIZE_BYTES).hex(), number
-            )
-            create_small_file(
-                self._disk, posixpath.join(path, IDENTITY_NAME), DEVICE_IDENTITY.encode(identity)
-            )
+            create_identity(self._disk, path, identity)
         except (DeviceError, StorageFullError) as error:
             raise _unusable(path, error) from error
         _logger.info("new device %d: %s", number, path)
@@ -466,18 +509,10 @@ class _Preparation:
         return True
 
     def _prepare(self, device: KnownDevice) -> None:
-        """Creates the directories of a device and tests that the device is writable."""
-        try:
-            self._make_directories(device)
-            path = posixpath.join(device.path, _PROBE_NAME)
-            with contextlib.suppress(FileNotFoundError):
-                self._disk.remove(path)
-            create_small_file(self._disk, path, _PROBE)
-            self._disk.remove(path)
-        except StorageFullError as error:
-            _logger.warning("device %d (%s) is full: %s", device.number, device.path, error)
-        except (FileNotFoundError, DeviceError) as error:
-            self._flags.set_flag(device.number, DeviceFlag.FAILED, device.path, str(error))
+        if device.is_unconfirmed:
+            self._flags.withhold(device.number, device.path)
+        elif error := probe_device(self._disk, self._node, device):
+            self._flags.set_flag(device.number, DeviceFlag.FAILED, device.path, error)
 
     def _mark_lost(self, device: KnownDevice, reason: str) -> None:
         self._flags.set_flag(device.number, DeviceFlag.LOST, device.path, reason)

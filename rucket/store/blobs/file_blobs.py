@@ -38,6 +38,7 @@ from rucket.store.blobs.blob_file_format import (
     encode_tail,
 )
 from rucket.store.blobs.blob_ids import BlobKind, group_of_token, new_file_blob_id
+from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.listing import Pager
 from rucket.store.blobs.verified_blocks import BlockChecksums, VerifiedBlocks
 
@@ -67,6 +68,7 @@ class FileBlobs(DeviceBlobStore):
         device_number: The device number to encode in new blob IDs.
         deferred_sync: Performs deferred syncs. If None, finished blobs are synced immediately.
         is_placed_locally: See `generate_token`.
+        has_identity: Whether `directory` has an identity file whenever its disk is mounted.
     """
 
     def __init__(
@@ -77,7 +79,10 @@ class FileBlobs(DeviceBlobStore):
         random: Random,
         deferred_sync: DeferredSync | None = None,
         is_placed_locally: Callable[[bytes], bool] | None = None,
+        *,
+        has_identity: bool = False,
     ) -> None:
+        self._has_identity = has_identity
         self._disk = disk
         self._directory = directory
         self._device_number = device_number
@@ -92,6 +97,10 @@ class FileBlobs(DeviceBlobStore):
         files = posixpath.join(self._directory, _FILES)
         self._disk.make_directory(files)
         self._disk.make_directories(files, list(_DIRECTORY_NUMBERS))
+
+    def reset(self) -> None:
+        """Forgets which directories exist, because the disk may have been replaced."""
+        self._created_directories.clear()
 
     def path(self, blob_id: BlobId) -> str:
         """Returns the path of a blob's file, whether or not the file exists."""
@@ -163,7 +172,14 @@ class FileBlobs(DeviceBlobStore):
         """Creates the parent directories once per process.
 
         Existing directories are not skipped, because a crash may have left them unsynced.
+
+        Raises:
+            FileNotFoundError: The device is not mounted, so nothing was created.
         """
+        if directory in self._created_directories:
+            return
+        if self._has_identity:
+            self._disk.modified_ms(posixpath.join(self._directory, IDENTITY_NAME))
         components = directory.removeprefix(self._directory + "/").split("/")
         for depth in range(1, len(components) + 1):
             path = posixpath.join(self._directory, *components[:depth])

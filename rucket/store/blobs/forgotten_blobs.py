@@ -44,6 +44,14 @@ class ForgottenBlobs(AdoptingBlobs):
         origin = blob_origin(blob_id)
         return self._had_replicas or (origin is not None and origin.device_number in self._origins)
 
+    def explain_replaced(self, blob_id: BlobId) -> None:
+        """Raises DeviceForgottenError if a missing blob may have been on the previous disk."""
+        if self.may_have_stored(blob_id):
+            raise DeviceForgottenError(
+                f"blob {blob_id.hex()} was on the previous disk of device {self._number}, which "
+                "was declared lost with `rucket admin device replace`"
+            )
+
     @override
     def open(self, blob_id: BlobId) -> NoReturn:
         if self.may_have_stored(blob_id):

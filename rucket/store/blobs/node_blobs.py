@@ -17,7 +17,7 @@ start. The reason is that a failed sync may have lost data that the kernel had a
 error is reported only once. The existing blobs on the device are still read.
 
 A device that has disappeared is lost. Its blobs are reported as unavailable rather than missing,
-and the other devices are not affected.
+and the other devices are not affected. `rucket.devices.recovery` puts the device back into use.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from typing_extensions import override
@@ -58,7 +58,7 @@ from rucket.store.blobs.slot_disks import SlotDisks
 from rucket.store.space_budget import Purpose, SpaceBudget, reserved_space_error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader
@@ -197,6 +197,7 @@ class NodeBlobs(Blobs):
         cluster_version: Returns the active cluster version without blocking.
         opens_fragments: Whether `open` returns this node's fragment of an erasure-coded blob. This
             must be False if the caller would treat those bytes as the whole blob.
+        explain_missing: Raises a more specific error for a blob that no device has, if it can.
     """
 
     def __init__(
@@ -212,21 +213,14 @@ class NodeBlobs(Blobs):
         has_replicas: bool = False,
         cluster_version: Callable[[], int] = lambda: 0,
         opens_fragments: bool = True,
+        explain_missing: Callable[[BlobId], None] = lambda _: None,
     ) -> None:
+        self._explain_missing = explain_missing
         self._opens_fragments = opens_fragments
         self._has_replicas = has_replicas
         self._cluster_version = cluster_version
         self._is_spread = has_replicas and len(devices) > 1
-        self._spread = ReplicaSpread(
-            [
-                DeviceShare(
-                    each.number,
-                    0.0 if each.is_draining else each.weight * each.capacity_bytes,
-                    each.storage_classes,
-                )
-                for each in devices
-            ]
-        )
+        self._spread = _spread_over(devices)
         self._locations: dict[bytes, int] = {}
         self._devices = {device.number: device for device in devices}
         self._stalled_s = stalled_s
@@ -247,6 +241,21 @@ class NodeBlobs(Blobs):
     def has_replicas(self) -> bool:
         """Whether this node belongs to a cluster, whose other nodes also store blobs."""
         return self._has_replicas
+
+    def device_returned(self, number: int, capacity_bytes: int, disks: Mapping[str, str]) -> None:
+        """Records the size of a device that has come back, and the current disk key by path."""
+        devices = {
+            key: replace(each, disk=disks.get(each.path, each.disk))
+            for key, each in self._devices.items()
+        }
+        devices[number] = replace(devices[number], capacity_bytes=capacity_bytes)
+        self._devices, self._spread = devices, _spread_over(devices.values())
+        self._flagged -= {number}
+        self._free_bytes[number] = (float("-inf"), _FREE_BYTES_UNKNOWN)
+
+    def return_count(self) -> int:
+        """See `ReplicaStore.return_count`."""
+        return self._flags.return_count
 
     @override
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
@@ -801,7 +810,7 @@ class NodeBlobs(Blobs):
             raise refusal
         raise DeviceUnavailableError(
             f"cannot store new blobs ({description}): all suitable devices have failed or are "
-            "missing. Repair or replace a device and restart the server"
+            "missing. Repair or replace a device"
         )
 
     def _candidates(self, numbers: set[int]) -> list[Candidate]:
@@ -888,6 +897,7 @@ class NodeBlobs(Blobs):
         if reader is None and self._has_relocated_blobs:
             reader = self._open(blob_id, self._search_order(blob_id))
         if reader is None:
+            self._explain_missing(blob_id)
             raise FileNotFoundError(f"blob {blob_id.hex()} does not exist")
         return reader
 
@@ -944,7 +954,7 @@ class NodeBlobs(Blobs):
         self._flags.set_flag(number, DeviceFlag.LOST, path, str(error))
         unavailable = DeviceUnavailableError(
             f"device {number} ({path}) is lost, possibly because its disk was unmounted. Mount "
-            "the disk and restart the server"
+            "the disk again, or replace it"
         )
         unavailable.__cause__ = error
         return unavailable
@@ -1008,12 +1018,27 @@ class NodeBlobs(Blobs):
 
     def _until_lost(self, device: BlobDevice, listing: Iterator[T]) -> Iterator[T]:
         """Yields the items of a device's listing. Ends early if the device has disappeared."""
+        if self._flags.is_still_lost(device.number):
+            return  # The files at this path may belong to another node.
         try:
             yield from listing
         except (FileNotFoundError, DeviceError) as error:
             if self._is_present(device.number):
                 raise
             self._flags.set_flag(device.number, DeviceFlag.LOST, device.path, str(error))
+
+
+def _spread_over(devices: Iterable[BlobDevice]) -> ReplicaSpread:
+    return ReplicaSpread(
+        [
+            DeviceShare(
+                each.number,
+                0.0 if each.is_draining else each.weight * each.capacity_bytes,
+                each.storage_classes,
+            )
+            for each in devices
+        ]
+    )
 
 
 def _write_batch(

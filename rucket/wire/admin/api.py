@@ -159,6 +159,7 @@ class AdminApi:
                 Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),
+                Route(f"{_PREFIX}/devices/{{number:int}}/replace", self._replace, methods=["POST"]),
                 Route(f"{_PREFIX}/master-keys", self._master_keys, methods=["GET"]),
                 Route(f"{_PREFIX}/jobs", self._jobs, methods=["GET"]),
                 Route(f"{_PREFIX}/jobs/{{name}}", self._job, methods=["POST"]),
@@ -331,6 +332,10 @@ class AdminApi:
 
     async def _device(self, request: Request) -> Response:
         await device_administration.forget_device(self._context, request.path_params["number"])
+        return Response(status_code=204)
+
+    async def _replace(self, request: Request) -> Response:
+        await device_administration.replace_device(self._context, request.path_params["number"])
         return Response(status_code=204)
 
     async def _losses(self, request: Request) -> Response:

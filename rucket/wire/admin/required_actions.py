@@ -58,6 +58,7 @@ _TABLE: Final = """
     GET     /_admin/v1/devices                                    ListDevices
     DELETE  /_admin/v1/devices/{number}                           ForgetDevice
     GET     /_admin/v1/devices/{number}/losses                    ListDeviceLosses
+    POST    /_admin/v1/devices/{number}/replace                   ForgetDevice
     GET     /_admin/v1/overview                                   GetOverview
     GET     /_admin/v1/problems                                   ListProblems
     GET     /_admin/v1/history                                    GetHistory

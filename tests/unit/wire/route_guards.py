@@ -36,6 +36,7 @@ POST /_admin/v1/replication/{bucket}/retry                     admin:RetryReplic
 GET /_admin/v1/devices                                         admin:ListDevices
 DELETE /_admin/v1/devices/{number}                             admin:ForgetDevice
 GET /_admin/v1/devices/{number}/losses                         admin:ListDeviceLosses
+POST /_admin/v1/devices/{number}/replace                       admin:ForgetDevice
 GET /_admin/v1/overview                                        admin:GetOverview
 GET /_admin/v1/problems                                        admin:ListProblems
 GET /_admin/v1/history                                         admin:GetHistory

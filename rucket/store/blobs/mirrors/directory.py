@@ -52,6 +52,10 @@ class MirrorDirectory:
             self._prepared.add(name)
         return f"{self._mirrors}/{name}"
 
+    def reset(self) -> None:
+        """Forgets which directories exist, because the disk may have been replaced."""
+        self._prepared.clear()
+
     def was_used(self) -> bool:
         """Returns whether the device has ever had a mirror."""
         return bool(list_directory_or_empty(self._disk, self._mirrors, layout.MIRROR_DEVICES))

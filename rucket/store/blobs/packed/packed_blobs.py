@@ -136,6 +136,11 @@ class PackedBlobs:
         self.writer.close()
         self._files.close()
 
+    def reset(self) -> None:
+        """Closes all segments. Unlike after `close`, the store remains usable."""
+        self.writer.retire_all()
+        self._files.close()
+
     def close_removed(self) -> None:
         """Frees disk space held by deleted and idle segments. Call this periodically."""
         self._files.close_removed()

@@ -156,6 +156,7 @@ class SegmentWriter:
         self._spare: OpenSegment | None = None
         self._is_creating_spare = False
         self._is_closed = False
+        self._retirement_count = 0
         self._idle_position: tuple[bytes, int] | None = None
 
     def reserve(self, size_bytes: int) -> Reservation:
@@ -193,6 +194,12 @@ class SegmentWriter:
         """Retires the open segment and the spare."""
         with self._lock:
             self._is_closed = True
+        self.retire_all()
+
+    def retire_all(self) -> None:
+        """Retires the open segment and the spare, so that the next record starts a new segment."""
+        with self._lock:
+            self._retirement_count += 1
             self._retire(self._open)
             self._retire(self._spare)
             self._open = self._spare = None
@@ -237,6 +244,7 @@ class SegmentWriter:
 
     def _create_spare(self) -> None:
         spare: OpenSegment | None = None
+        retirement_count = self._retirement_count
         try:
             spare = self._create_segment(0)
         except (OperatingError, FileNotFoundError) as error:  # Not found: the device is gone.
@@ -244,7 +252,7 @@ class SegmentWriter:
             _logger.debug("cannot preallocate a spare segment file: %s", error)
         with self._lock:
             self._is_creating_spare = False
-            if self._is_closed:
+            if self._is_closed or retirement_count != self._retirement_count:
                 self._retire(spare)
             else:
                 self._spare = spare

@@ -1,0 +1,118 @@
+"""Recognizes the devices of a cluster node that has lost its data directory.
+
+This is the first of two checks, and runs before the server starts. It relies on ``owner.json``,
+which names the node and its cluster. Earlier releases did not write that file, and two clusters may
+share a secret. The devices therefore stay unused until `rucket.devices.rejoining` has also compared
+them with the cluster's index.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError
+from rucket.store.blobs.device_preparation import read_identity
+from rucket.store.blobs.device_records import (
+    DEVICE_OWNER,
+    IDENTITY_NAME,
+    OWNER_NAME,
+    DeviceUse,
+    KnownDevice,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.datadir.data_directory import DataDirectory
+    from rucket.ports.disk import Disk
+    from rucket.store.blobs.device_records import DeviceIdentity, OwnerRecord
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterMember:
+    """A cluster node, as its settings identify it.
+
+    Attributes:
+        cluster: a fingerprint of `cluster.secret`.
+        uses_raft: False if the metadata is in a database.
+    """
+
+    name: str
+    cluster: str
+    uses_raft: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class PreviousNode:
+    """The node ID and the device registry of a lost data directory. Both are empty if the devices
+    are new.
+    """
+
+    node_id: str = ""
+    registry: tuple[KnownDevice, ...] = ()
+
+
+def read_owner(disk: Disk, device_path: str) -> OwnerRecord | None:
+    """Returns a device's owner record, or None if the record is missing or unreadable."""
+    with suppress(FileNotFoundError, CorruptionError, DeviceError):
+        return DEVICE_OWNER.read(disk, posixpath.join(device_path, OWNER_NAME))
+    return None
+
+
+def find_previous_node(
+    directory: DataDirectory, paths: Sequence[str], member: ClusterMember
+) -> PreviousNode:
+    """Reconstructs what a lost data directory knew about its devices, without writing anything.
+
+    `check_devices` then refuses the devices whose node ID differs from the returned ID.
+
+    Raises:
+        DataDirectoryError: a device belongs to another node or to another cluster.
+        CorruptionError, UnknownFormatError: an identity file cannot be decoded.
+    """
+    identities: dict[str, DeviceIdentity] = {}
+    owners: list[OwnerRecord] = []
+    for path in paths:
+        with suppress(FileNotFoundError, DeviceError):
+            identities[path] = read_identity(directory.disk, posixpath.join(path, IDENTITY_NAME))
+            if (owner := read_owner(directory.disk, path)) is not None:
+                _require_owner(path, owner, member)
+                owners.append(owner)
+    if not identities:
+        return PreviousNode()
+    # The copy of the registry keeps the numbers of absent devices reserved.
+    newest = max(owners, key=lambda each: (len(each.devices), each.written_ms), default=None)
+    known = {
+        each.number: each if each.path in paths else _removed(each)
+        for each in (() if newest is None else newest.devices)
+        if each.number
+    }
+    node_id = next(iter(identities.values())).node_id
+    for path, identity in identities.items():
+        if identity.node_id == node_id:
+            entry = known.get(identity.number, KnownDevice(identity.number, "", path))
+            known[identity.number] = replace(entry, device_id=identity.device_id)
+    registry = tuple(replace(known[number], is_unconfirmed=True) for number in sorted(known))
+    return PreviousNode(node_id, registry)
+
+
+def _removed(device: KnownDevice) -> KnownDevice:
+    return replace(device, use=DeviceUse.REMOVED, was_drained=True)
+
+
+def _require_owner(path: str, owner: OwnerRecord, member: ClusterMember) -> None:
+    if owner.cluster != member.cluster:
+        raise DataDirectoryError(
+            f"the device {path} belongs to another cluster, which has a different cluster.secret. "
+            "Mount this node's device or an empty disk at that path. If you have changed the "
+            f"secret since the device was last used, delete {posixpath.join(path, OWNER_NAME)}"
+        )
+    if owner.node_name != member.name:
+        raise DataDirectoryError(
+            f"the device {path} belongs to the node {owner.node_name}, but cluster.node_id is "
+            f"{member.name}. Mount this node's device or an empty disk at that path, or correct "
+            "cluster.node_id"
+        )

@@ -77,6 +77,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.datadir.data_directory import DataDirectory
+    from rucket.devices.previous_node import ClusterMember
     from rucket.jobs.runner import Job, StepResult
     from rucket.ports.blobs import Blobs
     from rucket.ports.clock import Clock
@@ -398,9 +399,13 @@ class World:
             self._config = None
             await SimulatedTasks(process).run_blocking(self._prepare_devices, process)
 
+    def _member(self) -> ClusterMember | None:
+        """Identifies a cluster node that may rejoin with its devices."""
+        return None
+
     def _prepare_devices(self, process: Process) -> None:
         storage, directory = self.config.storage, self.directory(process)
-        prepare_node_devices(storage, self.host(process))
+        prepare_node_devices(storage, self.host(process), self._member())
         if (ring := storage.encryption.key_ring()) is not None:
             registry = KeyRegistry(directory.disk, directory.key_registry)
             registry.check(ring)

@@ -113,6 +113,16 @@ class FileNames(Generic[T]):
         self._unsynced.clear()
         self.replace(self._directories, dict(self._durable))
 
+    def erase(self, directory: str) -> None:
+        """Durably removes everything in a directory, as if an empty disk were mounted there."""
+        prefix = f"{directory}/"
+        self._unsynced = [it for it in self._unsynced if not it.paths[0][0].startswith(prefix)]
+        self._durable, named = (
+            {path: each for path, each in names.items() if not path.startswith(prefix)}
+            for names in (self._durable, self._named)
+        )
+        self.replace([it for it in self._directories if not it.startswith(prefix)], named)
+
     def replace(self, directories: Iterable[str], named: dict[str, T]) -> None:
         """Has programs see these alone."""
         self._named = named

@@ -115,6 +115,11 @@ class Inventory:
         self._destroyed_by_prefix[prefix] = {each for path in paths for each in self._by_path[path]}
         self.lose(prefix)
 
+    def use_again(self, prefix: str) -> None:
+        """Records that an empty disk has replaced a lost device."""
+        self._lost_prefixes = tuple(each for each in self._lost_prefixes if each != prefix)
+        self._destroyed_by_prefix.pop(prefix, None)
+
     def rescan(self) -> None:
         """Reads all files again after a fault, and attributes every loss to that fault."""
         for path in sorted({*self._by_path, *self._device.names.all()}):

@@ -21,6 +21,7 @@ from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
 from rucket.cluster.placement import FragmentsPer
+from rucket.daemon.device_monitor import member_of, start_device_monitor
 from rucket.daemon.membership.cluster_nodes import follow_nodes, read_cluster
 from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
 from rucket.daemon.wiring.build import build_watermark_reader
@@ -49,7 +50,7 @@ from tests.simulation.configuration import merged
 from tests.simulation.consensus.cluster import MemberNetwork
 from tests.simulation.event_witness import WitnessedLog
 from tests.simulation.world import LOG_DIRECTORY, NODE_ENDPOINT, World
-from tests.simulator.breakable_disk import BreakableDisk
+from tests.simulator.breakable_disk import BreakableDisk, Fault
 from tests.simulator.process import Process, SimulatedRandom, SimulatedTasks
 from tests.simulator.threads import SimulatedThreads
 
@@ -57,6 +58,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.daemon.membership.cluster_nodes import KnownCluster
+    from rucket.devices.previous_node import ClusterMember
     from rucket.model.layout import Layout
     from rucket.model.records import PlacementChoice
     from rucket.ports.blobs import Blobs
@@ -378,8 +380,19 @@ class NodeWorld(World):
         )
         return replace(gateway, cluster=self._node_commits[process], repair_backlog=backlog)
 
+    def _member(self) -> ClusterMember | None:
+        return member_of(self.config) if self.cluster.plan.watches_devices else None
+
+    def _mount_of(self, path: str) -> str:
+        is_device = any(str(each.path) == path for each in self.config.storage.devices)
+        is_mounted = is_device and self.device_faults.get(path) is not Fault.GONE
+        return f"/ on {path if is_mounted else '/'}"
+
     def _job_ports(self, process: Process) -> JobPorts:
         ports, members = super()._job_ports(process), self.members_of(process)
+        if self.cluster.plan.watches_devices:
+            host = self.host(process)
+            start_device_monitor(self.config, ports.context, ports.devices, host, self._mount_of)
         observers = replace(ports.observers, repair=partial(_CountingMetrics, self.repair))
         return replace(
             ports, cluster=ClusterPorts(members, partial(_update, members)), observers=observers

@@ -51,6 +51,7 @@ class Plan:
         lasting_fault: "dead", "stuck" or "full": the state in which one node stays at the end.
         reader_lease_s: how long garbage collection may wait for an unresponsive reader.
         maintenance: a subset of `MAINTENANCE`.
+        watches_devices: whether nodes check their devices periodically, and may rejoin with them.
         scrubs: whether the scrubber runs.
         checkpoint_log_bytes: the growth of the log that makes a checkpoint due.
         device_counts: the nodes get these numbers of devices in turn. Each device is a disk.
@@ -78,6 +79,7 @@ class Plan:
     lasting_fault: str = ""
     reader_lease_s: float = 10.0
     maintenance: tuple[str, ...] = ()
+    watches_devices: bool = False
     scrubs: bool = False
     checkpoint_log_bytes: int = 64 * 1024
     device_counts: tuple[int, ...] = (2,)
@@ -87,6 +89,8 @@ class Plan:
     def device_paths(self, name: str) -> list[str]:
         """The paths of a node's devices."""
         count = self.device_counts[NAMES.index(name) % len(self.device_counts)]
+        if self.watches_devices:  # No device may be inside the data directory.
+            return [f"/disk{number + 1}" for number in range(count)]
         return [*DEVICES.values(), *(f"/disk{number}" for number in range(len(DEVICES), count))]
 
     @classmethod

@@ -20,7 +20,7 @@ from rucket.model.slot_ids import slot_count_of
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
 from rucket.store.blobs.blob_ids import coding_of
-from tests.simulation.cluster import claims, convergence, faults, operations
+from tests.simulation.cluster import claims, convergence, disk_swaps, faults, operations
 from tests.simulation.cluster.cluster import Cluster, NotRepairedError
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.plan import Plan
@@ -473,6 +473,11 @@ async def _replacement_before_repair(cluster: Cluster) -> None:
         await cluster.sleep(0.3)
     await operations.set_job(cluster, JobName.REPAIR, is_paused=False)
     await cluster.until_answered(partial(claims.destroy_if_approved, cluster, replaced))
+
+
+_scenario(Plan(3, watches_devices=True))(disk_swaps.rejoin)
+_scenario(Plan(3, watches_devices=True, is_per_disk=True))(disk_swaps.disturb_disks)
+_scenario(Plan(3, watches_devices=True))(disk_swaps.disturb_conversion)
 
 
 def _node_with_most_on(cluster: Cluster, path: str) -> Node:

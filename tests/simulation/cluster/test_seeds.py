@@ -31,7 +31,9 @@ def test_a_cluster_loses_nothing_and_heals(seed: int) -> None:
     run_seed(seed)
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize(
+    "scenario", slow_except(SCENARIOS, *(SCENARIOS.keys() - {"disturb-conversion"}))
+)
 def test_a_cluster_passes_a_directed_scenario(scenario: str) -> None:
     """The scenario violates no invariant, and full redundancy returns."""
     run_seed(0, scenario)

@@ -263,4 +263,5 @@ _STEPS = (
 SCENARIOS = {
     **{it.__name__.replace("_", "-"): scenarios.Scenario(Plan(3), it) for it in _STEPS},
     **{it: scenarios.SCENARIOS[it] for it in ("growth", "power-cut", "rolling-restart")},
+    **{it: scenarios.SCENARIOS[it] for it in ("rejoin", "disturb-disks", "disturb-conversion")},
 }

@@ -47,6 +47,9 @@ def local_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) 
         ]
         locations = [environment.location for environment in environments]
         cluster = stack.enter_context(local_cluster(locations, scenario.settings, forward))
+        for server, environment in zip(cluster.servers, environments, strict=True):
+            if devices := [{"path": str(path)} for path in environment.devices]:
+                server.change_settings("storage", {"devices": devices})
         targets = cluster.start()
         ports = find_free(_HOST, member_count)
         client_proxies = [

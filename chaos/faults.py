@@ -7,17 +7,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import FaultError
+from rucket_platform.clients.admin import AdminClient
+from rucket_platform.errors import AdminApiError, FaultError, ServerUnreachable
 from rucket_platform.faults.processes import (
     Role,
     kill_group,
     processes_with_role,
     signal_random_process,
 )
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from chaos.stage import Stage
     from rucket_platform.faults.toxiproxy import Toxic
+
+_DEVICE_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,6 +227,51 @@ class DiskReadOnly:
             kill_group(stage.pid)
         stage.loop_disk.repair()
         stage.start_server()
+
+
+@dataclass(frozen=True, slots=True)
+class PullDevice:
+    """Takes the disk of a blob device away from a running server.
+
+    Attributes:
+        returns: Whether the same disk comes back. Otherwise it dies, and an empty disk replaces it.
+    """
+
+    returns: bool
+
+    @property
+    def name(self) -> str:
+        """The label for this fault on the report's timeline."""
+        return "device unmounted" if self.returns else "device lost"
+
+    def begin(self, stage: Stage) -> None:
+        """Unmount the disk, and wait until the server has noticed."""
+        if not self.returns:
+            stage.loop_disk.fail()
+        stage.loop_disk.detach()
+        _await_last_device(stage, "lost")
+
+    def end(self, stage: Stage) -> None:
+        """Mount a disk, and wait until the server uses it without a command or a restart."""
+        disk = stage.loop_disk
+        if any(disk.directory.iterdir()):
+            raise FaultError(f"the server has written below the mount point {disk.directory}")
+        if not self.returns:
+            disk.erase()
+        disk.mount()
+        _await_last_device(stage, "ok")
+
+
+def _await_last_device(stage: Stage, state: str) -> None:
+    admin = AdminClient(stage.target.connection())
+
+    def has_state() -> bool:
+        with suppress(AdminApiError, ServerUnreachable):
+            return admin.devices()[-1].state == state
+        return False
+
+    if not poll(has_state, timeout_s=_DEVICE_TIMEOUT_S):
+        raise FaultError(f"the device was not {state} within {_DEVICE_TIMEOUT_S:g} s")
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ class Requirement(StrEnum):
     STACK = "a stack whose nodes are local processes or run on hosts"
     SMALL_DISK = "permission to mount a small disk (root)"
     LOOP_DISK = "permission to mount a disk image (root, ext4, a loop device)"
+    DEVICE_DISK = "permission to mount a disk image for a blob device (root, ext4, a loop device)"
     SLOW_DISK = "disk write throttling (root, a loop device, cgroups with blkio or io)"
     FAKE_CLOCK = "libfaketime (Debian: faketime)"
     VERSIONS = "a server that supports versioning"

@@ -16,6 +16,7 @@ from chaos.faults import (
     LoseDisk,
     NetworkFault,
     Pause,
+    PullDevice,
     RestoreSnapshot,
     Unreachable,
 )
@@ -42,6 +43,8 @@ _RECOVERY_MAX_S = 30.0
 _NEEDS_CLUSTER = frozenset({Requirement.CLUSTER})
 _KEEPS_SERVING = Hypothesis(fault_success_share_min=0.7, recovery_s_max=_RECOVERY_MAX_S)
 """Thresholds that tolerate some failed requests while clients fail over from a dead node."""
+_NEEDS_DEVICES = _NEEDS_CLUSTER | {Requirement.DEVICE_DISK}
+_OUTLASTS_DEVICE = replace(_KEEPS_SERVING, fault_success_share_min=0.95)
 _NEEDS_REGIONS = frozenset({Requirement.DEPLOYMENT})
 _METADATA_LOAD = Load(
     client_count=4, key_count=4, sizes_bytes=(100, 9_000, 60_000), has_metadata=True
@@ -418,6 +421,40 @@ _CLUSTER = (
         (PlannedFault(NodeFault(NodeRole.FOLLOWER, LoseDisk()), 5, 3),),
         duration_s=26,
         needs=_NEEDS_CLUSTER,
+        hypothesis=_KEEPS_SERVING,
+    ),
+    Scenario(
+        "cluster-device-lost",
+        "A blob disk dies and an empty disk replaces it. The node refills the disk without a "
+        "command or a restart.",
+        (PlannedFault(NodeFault(NodeRole.FOLLOWER, PullDevice(returns=False)), 5, 5),),
+        duration_s=24,
+        needs=_NEEDS_DEVICES,
+        hypothesis=_OUTLASTS_DEVICE,
+    ),
+    Scenario(
+        "cluster-device-returns",
+        "A blob disk is unmounted and comes back with its data. Nothing is written below its mount "
+        "point, and the node uses the disk again without a restart.",
+        (PlannedFault(NodeFault(NodeRole.FOLLOWER, PullDevice(returns=True)), 5, 5),),
+        duration_s=24,
+        needs=_NEEDS_DEVICES,
+        hypothesis=_OUTLASTS_DEVICE,
+    ),
+    Scenario(
+        "cluster-device-slow",
+        "A blob disk is limited to 10 writes per second. Requests slow down but do not fail.",
+        (PlannedFault(NodeFault(NodeRole.FOLLOWER, DiskSlow(10)), 5, 8),),
+        duration_s=24,
+        needs=_NEEDS_DEVICES | {Requirement.SLOW_DISK},
+        hypothesis=_OUTLASTS_DEVICE,
+    ),
+    Scenario(
+        "cluster-data-directory-lost",
+        "A node loses only its data directory, and rejoins with its devices.",
+        (PlannedFault(NodeFault(NodeRole.FOLLOWER, LoseDisk("data directory lost")), 5, 3),),
+        duration_s=26,
+        needs=_NEEDS_DEVICES,
         hypothesis=_KEEPS_SERVING,
     ),
     Scenario(

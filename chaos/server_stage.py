@@ -140,6 +140,7 @@ def is_supported(need: Requirement) -> bool:
     probes: dict[Requirement, Callable[[], bool]] = {
         Requirement.SMALL_DISK: can_mount,
         Requirement.LOOP_DISK: can_use_loop_disk,
+        Requirement.DEVICE_DISK: can_use_loop_disk,
         Requirement.SLOW_DISK: can_throttle,
         Requirement.FAKE_CLOCK: lambda: _fake_time_library() is not None,
     }
@@ -154,16 +155,20 @@ def server_environment(scenario: Scenario) -> Iterator[Environment]:
         disk = loop_device = None
         if Requirement.SMALL_DISK in scenario.needs:
             disk = stack.enter_context(small_disk(_SMALL_DISK_SIZE_BYTES))
-        if scenario.needs & {Requirement.LOOP_DISK, Requirement.SLOW_DISK}:
+        if scenario.needs & {Requirement.LOOP_DISK, Requirement.DEVICE_DISK, Requirement.SLOW_DISK}:
             loop_device = stack.enter_context(loop_disk(_LOOP_DISK_SIZE_BYTES))
         mounted = disk or loop_device
+        devices: tuple[Path, ...] = ()
+        if loop_device is not None and Requirement.DEVICE_DISK in scenario.needs:
+            mounted, devices = disk, (folder / "device", loop_device.directory / "rucket")
         clock_file = folder / "clock" if Requirement.FAKE_CLOCK in scenario.needs else None
         prefix: Sequence[str] = ()
         if clock_file is not None:
             clock_file.write_text("+0s\n", encoding="ascii")
             prefix = _with_fake_clock(clock_file)
         directory = (mounted.directory if mounted is not None else folder) / "own"
-        yield Environment(NodeLocation(directory, tuple(prefix)), disk, loop_device, clock_file)
+        location = NodeLocation(directory, tuple(prefix))
+        yield Environment(location, disk, loop_device, clock_file, devices)
 
 
 @contextmanager

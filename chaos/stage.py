@@ -31,12 +31,17 @@ class _Server(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """The directory, disk and clock of a server that the harness starts."""
+    """The directory, disk and clock of a server that the harness starts.
+
+    Attributes:
+        devices: The blob devices, if any. The last one is on `loop_disk`.
+    """
 
     location: NodeLocation
     disk: SmallDisk | None = None
     loop_disk: LoopDisk | None = None
     clock_file: Path | None = None
+    devices: tuple[Path, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,9 +90,20 @@ class LoopDisk:
         """Mount the image."""
         run_tool("mount", "-o", "loop", str(self.image), str(self.directory))
 
+    def detach(self) -> None:
+        """Unmount the file system, even if files are open. The image keeps its data."""
+        run_tool("umount", "--lazy", str(self.directory))
+
+    def erase(self) -> None:
+        """Replace the detached image with an empty file system of the same size."""
+        size_bytes = self.image.stat().st_size
+        self.image.unlink()
+        _format(self.image, size_bytes)
+
     def release(self) -> None:
         """Unmount the file system and release the throttled processes."""
-        run_tool("umount", "--lazy", str(self.directory))
+        if self.directory.is_mount():
+            self.detach()
         self._limit.release()
 
     @property
@@ -102,6 +113,12 @@ class LoopDisk:
     def _device_number(self) -> str:
         device = self.directory.stat().st_dev
         return f"{device >> 8}:{device & 0xFF}"
+
+
+def _format(image: Path, size_bytes: int) -> None:
+    with image.open("wb") as file:
+        file.truncate(size_bytes)
+    run_tool("mkfs.ext4", "-q", "-F", str(image))
 
 
 def can_use_loop_disk() -> bool:
@@ -136,9 +153,7 @@ def loop_disk(size_bytes: int) -> Iterator[LoopDisk]:
     try:
         disk = LoopDisk(folder / "disk", folder / "image")
         disk.directory.mkdir()
-        with disk.image.open("wb") as image:
-            image.truncate(size_bytes)
-        run_tool("mkfs.ext4", "-q", "-F", str(disk.image))
+        _format(disk.image, size_bytes)
         disk.mount()
         try:
             yield disk

@@ -44,6 +44,8 @@ _NEEDS_CLUSTER = frozenset({Requirement.CLUSTER})
 _KEEPS_SERVING = Hypothesis(fault_success_share_min=0.7, recovery_s_max=_RECOVERY_MAX_S)
 """Thresholds that tolerate some failed requests while clients fail over from a dead node."""
 _NEEDS_DEVICES = _NEEDS_CLUSTER | {Requirement.DEVICE_DISK}
+_KEEPS_REPLICAS = {"cluster": {"fragments_per": "node"}}
+"""With replicas, the final check proves that a node has all of its blobs again."""
 _OUTLASTS_DEVICE = replace(_KEEPS_SERVING, fault_success_share_min=0.95)
 _NEEDS_REGIONS = frozenset({Requirement.DEPLOYMENT})
 _METADATA_LOAD = Load(
@@ -430,6 +432,7 @@ _CLUSTER = (
         (PlannedFault(NodeFault(NodeRole.FOLLOWER, PullDevice(returns=False)), 5, 5),),
         duration_s=24,
         needs=_NEEDS_DEVICES,
+        settings=_KEEPS_REPLICAS,
         hypothesis=_OUTLASTS_DEVICE,
     ),
     Scenario(
@@ -439,6 +442,7 @@ _CLUSTER = (
         (PlannedFault(NodeFault(NodeRole.FOLLOWER, PullDevice(returns=True)), 5, 5),),
         duration_s=24,
         needs=_NEEDS_DEVICES,
+        settings=_KEEPS_REPLICAS,
         hypothesis=_OUTLASTS_DEVICE,
     ),
     Scenario(
@@ -447,6 +451,7 @@ _CLUSTER = (
         (PlannedFault(NodeFault(NodeRole.FOLLOWER, DiskSlow(10)), 5, 8),),
         duration_s=24,
         needs=_NEEDS_DEVICES | {Requirement.SLOW_DISK},
+        settings=_KEEPS_REPLICAS,
         hypothesis=_OUTLASTS_DEVICE,
     ),
     Scenario(
@@ -455,6 +460,7 @@ _CLUSTER = (
         (PlannedFault(NodeFault(NodeRole.FOLLOWER, LoseDisk("data directory lost")), 5, 3),),
         duration_s=26,
         needs=_NEEDS_DEVICES,
+        settings=_KEEPS_REPLICAS,
         hypothesis=_KEEPS_SERVING,
     ),
     Scenario(

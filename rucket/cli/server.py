@@ -11,6 +11,7 @@ import typer
 
 from rucket.cli.serve import start_or_check
 from rucket.config.minio import MinioCommand, translate
+from rucket.daemon.process_control import use_one_arena
 from rucket.observe.log import configure_logging, get_logger
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
@@ -103,6 +104,7 @@ def server(
     """Start a server with MinIO's arguments and environment variables."""
     certs_dir = certs_dir or (None if config_dir is None else config_dir / "certs")
     command = MinioCommand(directories or (), address, console_address, certs_dir, is_json)
+    use_one_arena()  # The translation inspects several directories in threads.
     translation = translate(command, os.environ)
     settings = translation.settings
     configure_logging("warning", pretty=settings.logging.format == "pretty", process="supervisor")

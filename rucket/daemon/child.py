@@ -19,6 +19,7 @@ import uvloop
 
 from rucket.config.settings import Settings
 from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_code_of
+from rucket.daemon.idle_memory import IdleMemory
 from rucket.daemon.process_control import name_process
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger, set_process_name
@@ -105,9 +106,15 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(STOP_SIGNAL, stop.set)
     loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
-    await main(
-        spec.settings, spec.row_versions, stop, lambda: notify_supervisor(supervisor_pipe, READY)
-    )
+    with contextlib.ExitStack() as stack:
+        if spec.settings.machine.disks:
+            stack.callback(loop.create_task(IdleMemory().run()).cancel)
+        await main(
+            spec.settings,
+            spec.row_versions,
+            stop,
+            lambda: notify_supervisor(supervisor_pipe, READY),
+        )
 
 
 def _ignore_sigterm() -> None:

@@ -1,7 +1,7 @@
 """Linux and glibc process controls: the parent death signal, the process name, the open file limit,
 allocator tuning and scrubbing of environment variables.
 
-Source: prctl(2), setrlimit(2), mallopt(3), proc(5).
+Source: prctl(2), setrlimit(2), mallopt(3), malloc_trim(3), proc(5).
 """
 
 from __future__ import annotations
@@ -87,6 +87,24 @@ def keep_freed_memory() -> None:
     for variable, (parameter, value) in _ALLOCATOR.items():
         if variable not in os.environ:
             mallopt(parameter, value)
+
+
+def use_one_arena() -> None:
+    """Makes all threads allocate from the main heap, which is the only heap that glibc trims fully.
+
+    glibc fixes the number of arenas when a second thread first allocates memory. This call has no
+    effect after that point, and `keep_freed_memory` overrides it before that point.
+    """
+    mallopt = getattr(_LIBC, "mallopt", None)
+    is_tuned = "MALLOC_ARENA_MAX" in os.environ or "arena" in os.environ.get("GLIBC_TUNABLES", "")
+    if mallopt is not None and not is_tuned:
+        mallopt(_ALLOCATOR["MALLOC_ARENA_MAX"][0], 1)
+
+
+def release_freed_memory() -> None:
+    """Makes glibc return the memory that it has kept. Other C libraries have no such function."""
+    if malloc_trim := getattr(_LIBC, "malloc_trim", None):
+        malloc_trim(ctypes.c_size_t(0))
 
 
 def raise_open_files_limit() -> int:

@@ -14,7 +14,7 @@ from rucket.daemon.machine.node_settings import node_settings, plan_node
 from rucket.daemon.machine.supervisor import MachineSupervisor
 from rucket.daemon.preflight import check_addresses
 from rucket.daemon.process import prepare_children
-from rucket.daemon.process_control import raise_open_files_limit
+from rucket.daemon.process_control import raise_open_files_limit, use_one_arena
 from rucket.daemon.server import exit_on_signals
 from rucket.daemon.start_checks import check_start
 from rucket.daemon.supervisor import CONSOLE_MODULE, LAZY_MODULES, ROLE_MODULES
@@ -28,6 +28,7 @@ from rucket.datadir.machine_disks import (
     write_record,
 )
 from rucket.model.errors import ConfigurationError, DataDirectoryError
+from rucket.net.cluster.member_identity import MemberIdentity
 from rucket.observe.log import configure_logging, get_logger
 from rucket.runtime.system import SystemClock
 
@@ -52,6 +53,7 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
     configure_logging(settings.logging.level, pretty=pretty, process="supervisor")
     os.umask(0o077)
     raise_open_files_limit()
+    use_one_arena()
     paths, clock = settings.machine.disks, SystemClock()
     survey = DiskSurvey(paths, clock)
     with ExitStack() as stack:
@@ -70,6 +72,8 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
             layout = layout_for(len(store.disks))
             addresses = reserve_addresses(settings, layout.nodes, stack)
             console = [CONSOLE_MODULE] if settings.console.enabled else []
+            # The processes then share the tables that OpenSSL builds on its first use.
+            MemberIdentity("machine", store.store_id, clock)
             prepare_children([*ROLE_MODULES.values(), *console, *LAZY_MODULES])
 
         def announce() -> None:

@@ -7,9 +7,11 @@ among them. If a gateway dies, only its own requests fail.
 from __future__ import annotations
 
 import os
+from functools import partial
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
+from rucket.cluster.placement import FragmentsPer
 from rucket.daemon.clock_watch import confirm_by_clients
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.device_monitor import follow_device_flags
@@ -47,6 +49,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
+    from rucket.daemon.wiring.replicas import ClusterParts
     from rucket.ports.asgi import Application
     from rucket.service.context import GatewayContext
     from rucket.store.index.row_versions import RowVersions
@@ -148,7 +151,8 @@ async def main(
         tuple(map(ip_network, settings.server.proxy_networks)),
         s3_application.early_refusals if build_console is None else None,
     )
-    if listener := await SIBLINGS.await_listener(parts.context, stop):
+    has_layout = partial(_has_layout, settings, parts.cluster)
+    if listener := await SIBLINGS.await_listener(parts.context, stop, has_layout):
         server.listen_on(listener, *options)
     else:
         await server.listen(address.host, address.port, *options)
@@ -182,6 +186,15 @@ async def main(
     watermark_file.close()
     if tracing is not None:  # last, because it may block
         await tracing.exporter.close()
+
+
+def _has_layout(settings: Settings, cluster: ClusterParts | None) -> bool:
+    """Whether placement uses all disks of a machine with parity, unless that is turned off."""
+    if cluster is None or settings.cluster.fragments_per is not FragmentsPer.DISK:
+        return True
+    placement = cluster.members.full_map
+    disk_count = sum(node.disk_count for node in placement.nodes)
+    return placement.policy.is_per_disk and disk_count >= len(settings.machine.disks)
 
 
 def _limits(settings: ServerSettings) -> HttpLimits:

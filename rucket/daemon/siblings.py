@@ -16,12 +16,13 @@ from rucket.observe.log import process_name
 from rucket.service.health_checks import HealthChecks
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from rucket.daemon.child import StopSignal
     from rucket.service.context import GatewayContext
 
 _POLL_INTERVAL_S: Final = 0.1
+_LAYOUT_WAIT_S_MAX: Final = 10.0
 
 
 class DrainBarrier:
@@ -72,13 +73,21 @@ class Siblings:
         return {listener.fileno() for _, listener in self._listeners.values()}
 
     async def await_listener(
-        self, context: GatewayContext, stop: StopSignal
+        self, context: GatewayContext, stop: StopSignal, has_layout: Callable[[], bool]
     ) -> socket.socket | None:
-        """Waits until the node has caught up, and returns this gateway's socket, if it has one."""
+        """Waits until the node has caught up, and returns this gateway's socket, if it has one.
+
+        Args:
+            has_layout: whether the nodes have agreed on their placement. Until they have, the
+                first objects of a new store would be stored as replicas.
+        """
         if self._barrier is None:
             return None
         health = HealthChecks(context)
         while not (stop.is_set() or await health.has_caught_up()):
+            await context.tasks.sleep(_POLL_INTERVAL_S)
+        deadline_s = context.clock.monotonic_s() + _LAYOUT_WAIT_S_MAX
+        while not (stop.is_set() or has_layout()) and context.clock.monotonic_s() < deadline_s:
             await context.tasks.sleep(_POLL_INTERVAL_S)
         position, listener = self._own()
         self._barrier.set_serving(position, is_serving=True)

@@ -117,10 +117,10 @@ def _is_complete(server: RucketProcess) -> bool:
     )
 
 
-def _stored_bytes(path: Path) -> int:
-    return sum(each.stat().st_size for each in path.glob("blobs_*/files/*/*")) + sum(
-        each.stat().st_size for each in path.glob("blobs_*/foreign/*/*/*")
-    )
+def _fragment_count(path: Path) -> int:
+    """Returns how many fragments of the largest objects a disk holds, given two data fragments."""
+    sizes = (each.stat().st_size for each in path.glob("blobs_*/f*/**/*"))
+    return sum(0.5 <= size / _SIZES[-1] < 0.6 for size in sizes)
 
 
 def _start(stack: ExitStack, server: RucketProcess) -> RucketProcess:
@@ -146,6 +146,8 @@ def test_a_dead_disk_is_survived_and_its_replacement_is_filled(tmp_path: Path, v
     with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
         server = _start(stack, machine_on(tmp_path, [each.path for each in disks]))
         objects = Objects(server)
+        objects.write()
+        wait_until(lambda: min(_fragment_count(each.path) for each in disks) >= 3)
         with objects.writing():
             disks[victim].die()
             _wait_for_log(server, "a disk is not in use")
@@ -158,9 +160,9 @@ def test_a_dead_disk_is_survived_and_its_replacement_is_filled(tmp_path: Path, v
         assert list(disks[victim].path.iterdir()) == []
 
         disks[victim].replace()
-        _wait_for_log(server, "a process is ready")
+        _wait_for_log(server, "a new disk has replaced a missing disk")
         _wait_until_rebuilt(server)
-        assert _stored_bytes(disks[victim].path) > 0
+        assert _fragment_count(disks[victim].path) >= 3
 
         disks[2].die()
         objects.write(3)

@@ -10,6 +10,7 @@ import tomllib
 import pytest
 import yaml
 
+from rucket.config.settings import Settings
 from tests.charts.conftest import CHART
 
 SET = ("StatefulSet", "store-rucket")
@@ -131,6 +132,24 @@ def test_devices_add_claims_and_leave_the_data_claim_unchanged(render) -> None:
         {"path": "/devices/slow/rucket", "storage_classes": ["GLACIER"]},
         {"path": "/devices/fast/rucket", "weight": 0, "draining": True},
     ]
+
+
+def test_a_single_server_with_parity_lists_its_volumes_as_disks(render) -> None:
+    devices = [{"name": name, "size": "1Ti"} for name in "ba"]
+    values = {"replicaCount": 1, "persistence": {"parity": True, "devices": devices}}
+
+    text = render(values)["ConfigMap", "store-rucket"]["data"]["rucket.toml"]
+
+    disks = Settings(**tomllib.loads(text), auth={"secret_key": "a-secret-key"}).machine.disks
+    assert list(map(str, disks)) == ["/data", "/devices/a/rucket", "/devices/b/rucket"]
+    for changes, message in (
+        ({"replicaCount": 3}, "needs replicaCount 1"),
+        ({"persistence": {"parity": True, "devices": devices[:1]}}, "needs 2 to 15"),
+        ({"persistence": {"parity": True, "devices": devices, "weight": 0}}, "Remove weight"),
+        ({"persistence": {"parity": True, "devices": DEVICES}}, "Remove weight"),
+    ):
+        with pytest.raises(ValueError, match=message):
+            render(values | changes)
 
 
 def test_settings_of_one_pod_override_the_shared_settings(render) -> None:

@@ -62,6 +62,24 @@ def test_a_local_node_fills_drains_and_erases_its_devices(project: Project) -> N
 
 
 @pytest.mark.long
+def test_a_node_with_parity_keeps_its_layout_and_is_erased_from_all_disks(project: Project) -> None:
+    eu = region("eu", buckets=_BUCKETS)
+    eu["settings"]["storage"] = {"assume_separate_disks": True}
+    (node,) = eu["nodes"]
+    node |= {"parity": True, "devices": [{"path": f"disk-{number}"} for number in (1, 2, 3)]}
+    project.declare({"data": "delete", "regions": [eu]})
+    project.run("up")
+    directory = project.node_directory("eu", "eu-1")
+    assert len(list(directory.glob("disk-*/machine.json"))) == 3
+
+    project.declare({"data": "delete", "regions": [{**eu, "nodes": [node | {"parity": False}]}]})
+    assert "cannot change" in project.run("up", expect=1).err
+
+    project.run("down")
+    assert [each for each in directory.rglob("*") if each.is_file()] == []
+
+
+@pytest.mark.long
 def test_edits_that_would_lose_a_region_change_nothing(project: Project) -> None:
     eu, us = region("eu", buckets=_BUCKETS), region("us")
     project.declare({"data": "delete", "regions": [eu, us]})

@@ -102,6 +102,7 @@ persistence:
   devices: []
   #  - {name: disk1, size: 2Ti, storageClass: hdd, weight: 1, storageClasses: [STANDARD_IA], draining: false}
   weight: 1 # the data volume's share of new blobs if there are devices; 0 keeps it for metadata
+  parity: false # with replicaCount 1, store parity across the data volume and 2 to 15 devices. Cannot change later.
 
 # The zone and the name of the Kubernetes node become the pod's failure domain (cluster.location). Reading
 # the zone requires a ClusterRole that can get nodes. With `false`, only the name is used.

@@ -25,7 +25,7 @@ from rucket_platform.provider.resources import (
     HostSecretsArgs,
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER
-from rucket_platform.settings_file.device_section import device_settings
+from rucket_platform.settings_file.device_section import device_settings, machine_settings
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.host_addresses import (
     host_cluster_settings,
@@ -123,6 +123,8 @@ class HostRegion(Region):
         )
         sections["metrics"] = merged_tables(metrics, sections.get("metrics", {}))
         sections["storage"] = _storage(sections.get("storage", {}), hosts) | device_settings(node)
+        if node.parity:
+            sections["machine"] = sections.get("machine", {}) | machine_settings(node)
         if args.region.is_cluster:
             auth = sections.get("auth", {})
             sections["auth"] = secrets.sealing_key.apply(
@@ -249,7 +251,11 @@ def _root_disk_paths(node: topology.Node) -> list[str]:
 def _disk_settings(region: topology.Region, node: topology.Node) -> dict[str, Any]:
     """Return the disk settings that the host check needs, excluding all secrets."""
     target = region.settings_of(node).get("backup", {}).get("target")
-    sections = {"storage": device_settings(node), "backup": {"target": target} if target else {}}
+    sections = {
+        "storage": device_settings(node),
+        "machine": machine_settings(node),
+        "backup": {"target": target} if target else {},
+    }
     properties = {
         "sections": {name: values for name, values in sections.items() if values},
         "root_disk_paths": _root_disk_paths(node),

@@ -31,7 +31,7 @@ from rucket_platform.provider.resources import (
     UserKeysArgs,
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_settings
-from rucket_platform.settings_file.device_section import device_settings
+from rucket_platform.settings_file.device_section import device_settings, machine_settings
 from rucket_platform.settings_file.geo_section import GEO, geo_address, region_addresses
 from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
@@ -187,8 +187,9 @@ class Region(pulumi.ComponentResource):
         args = self._args
         directory = args.directory / node.name
         sections = self._sections(node)
-        if devices := device_settings(node, str(directory)):
-            sections["storage"] = {**args.region.settings_of(node).get("storage", {}), **devices}
+        for name, build in (("storage", device_settings), ("machine", machine_settings)):
+            if disks := build(node, str(directory)):
+                sections[name] = {**args.region.settings_of(node).get(name, {}), **disks}
         return Node(
             f"{self._name}-{node.name}",
             NodeArgs(

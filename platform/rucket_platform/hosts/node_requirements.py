@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from rucket_platform.hosts.agent.layout import LOWEST_UNPRIVILEGED_PORT
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import local_geo_address
+from rucket_platform.substrates.data_directories import machine_disks
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -33,6 +34,8 @@ def directories_of(
     """
     allowed = set(map(_normalized, root_disk_paths))
     roles: dict[str, Literal["data", "blobs", "backup"]] = {_normalized(data_dir): "data"}
+    # A machine with parity starts without any one of its disks, so none has the role `data`.
+    roles |= dict.fromkeys(map(_normalized, machine_disks(sections)), "blobs")
     for device in sections.get("storage", {}).get("devices", ()):
         path = _normalized(device["path"])
         # The server manages the data directory's own device.

@@ -48,7 +48,7 @@ def render_unit(
         text = _in_container(text, engine, has_low_ports=has_low_ports)
     # Only the data directory is required. The server runs without a disk that has failed.
     path = directories[0]["path"]
-    if is_below(path, [_STATE_DIRECTORY]):
+    if directories[0]["role"] != "data" or is_below(path, [_STATE_DIRECTORY]):
         return text
     return _replace_line(text, "[Service]", f"RequiresMountsFor={quote_path(path)}\n\n[Service]")
 

@@ -90,11 +90,11 @@ HOST_MOVE = Change(
     "than half of the nodes at a time.",
 )
 SINGLE_DATA_DIRECTORY = Change(
-    (f"{_DEVICE}.path",),
+    (f"{_DEVICE}.path", f"{_NODE}.parity"),
     _REFUSED,
     "On a single server, `up` cannot replace the first device, because it holds the only copy of "
     "the data. Run `down` with `data: keep`, move the directory yourself, change `devices`, and "
-    "run `up`.",
+    "run `up`. `parity` and the devices of a node with parity can never change.",
 )
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),

@@ -31,6 +31,7 @@ from rucket_platform.substrates.certificate_files import (
     tls_settings,
 )
 from rucket_platform.substrates.container_files import ContainerFiles
+from rucket_platform.substrates.data_directories import machine_disks
 from rucket_platform.substrates.disk_changes import DiskLayout
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.substrate import (
@@ -304,7 +305,7 @@ def _imported(directory: Path) -> Properties:
         "region": directory.parent.name,
         "node": directory.name,
         "s3_region": pop_setting("server", "region"),
-        "data_dir": pop_setting("storage", "data_dir"),
+        "data_dir": next(iter(machine_disks(sections)), None) or pop_setting("storage", "data_dir"),
         "bind": bind.strip("[]") if container is None else container.bind,
         "port": int(port),
         "metrics_port": pop_setting("metrics", "port"),

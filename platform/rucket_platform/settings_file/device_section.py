@@ -1,4 +1,4 @@
-"""Builds the `storage.devices` setting in `rucket.toml` from the devices of a node."""
+"""Builds `storage.devices` or `machine.disks` in `rucket.toml` from the devices of a node."""
 
 from __future__ import annotations
 
@@ -21,10 +21,18 @@ def device_settings(node: Node, directory: str = DATA_DIRECTORY) -> dict[str, li
     Args:
         directory: The node's own directory, at which relative paths start.
     """
+    if node.parity:
+        return {}
     first, *additional = node.devices
     devices = [_table(first, posixpath.join(directory, first.path, "blobs"))]
     devices += [_table(device, posixpath.join(directory, device.path)) for device in additional]
     return {"devices": devices} if additional or len(devices[0]) > 1 else {}
+
+
+def machine_settings(node: Node, directory: str = DATA_DIRECTORY) -> dict[str, list[str]]:
+    """Return the keys to add to the node's `[machine]` section. See `device_settings`."""
+    disks = [posixpath.join(directory, device.path) for device in node.devices]
+    return {"disks": disks} if node.parity else {}
 
 
 def _table(device: Device, path: str) -> dict[str, Any]:

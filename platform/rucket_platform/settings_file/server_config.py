@@ -29,7 +29,7 @@ class ServerSettings:
     """The complete contents of a node's `rucket.toml`.
 
     Attributes:
-        data_dir: The absolute path of the data directory.
+        data_dir: The absolute path of the data directory, or of the first of `machine.disks`.
         sections: Additional settings by section. They must not repeat the other fields.
     """
 
@@ -62,12 +62,13 @@ class ServerSettings:
 
 def render(settings: ServerSettings) -> str:
     """Render the settings as TOML."""
+    has_parity = "disks" in settings.sections.get("machine", {})
     sections: dict[str, dict[str, SettingValue]] = {
         "server": {
             "bind": join_address(settings.bind, settings.port),
             "region": settings.s3_region,
         },
-        "storage": {"data_dir": settings.data_dir},
+        "storage": {} if has_parity else {"data_dir": settings.data_dir},
         "auth": {
             "access_key": settings.access_key_id,
             "secret_key": settings.secret_access_key,

@@ -51,6 +51,7 @@ _OWNED_SETTINGS: Mapping[tuple[str, str], str] = {
     ("server", "bind"): "the topology's bind and the node's port",
     ("server", "region"): "the region's s3_region",
     ("storage", "data_dir"): "the node's devices",
+    ("machine", "disks"): "the node's devices and parity, or persistence in kubernetes.values",
     ("auth", "access_key"): "the region's credentials",
     ("auth", "secret_key"): "the region's credentials",
     ("auth", "users"): "the region's users",
@@ -245,6 +246,7 @@ def _node(node: declared.Node, path: str) -> Node:
         geo_port=node.geo_port,
         console_port=node.console_port,
         host=node.host,
+        parity=node.parity,
         settings=_settings(node.settings, f"{path}.settings"),
     )
 

@@ -111,6 +111,10 @@ class Node(Section):
     """Where the node stores data. The first device is the data directory, which also holds the
     metadata. A node in a local container has only one device, without options. The default is one
     device, `data`."""
+    parity: Flag = False
+    """Store parity across the 3 to 16 devices of a region's only node, so that any one disk may
+    fail. Each device must be on its own disk. Neither this field nor the devices can change later.
+    """
     settings: Settings = Field(default_factory=dict, repr=False)
     """Sections of `rucket.toml` for this node. They override the region's settings key by key."""
 

@@ -12,12 +12,12 @@ import json
 import re
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rucket.model import layout
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
 EMPTY, USED, RETIRED, UNREADABLE = "empty", "used", "retired", "unreadable"
 
@@ -26,9 +26,12 @@ CLAIM = "rucket-deployment.json"
 
 _IDENTITY = "rucket.json"
 _DEVICE_IDENTITY = "device.json"
+_MACHINE_IDENTITY = "machine.json"
 _MARKER = "RETIRED-BY-RUCKET"
+_IDENTITIES = (_IDENTITY, _DEVICE_IDENTITY, _MACHINE_IDENTITY, _MARKER)
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
 _CLAIMS = layout.Layout(rf"{re.escape(CLAIM)}(?:\.new)?")
+_STORE_LAYOUTS = (layout.DATA_DIRECTORY, layout.DEVICE, layout.MACHINE_DISK)
 # A server whose data directory is removed writes these files again in its last seconds.
 _STATUS_FILES = (
     "reserve",
@@ -37,6 +40,17 @@ _STATUS_FILES = (
     *("run/leases/gateway-*", "run/metrics/status.json", "run/metrics/monitor.json"),
     *("state/clock.json", "state/deletions.json", "state/members.json", "state/scrub.json"),
 )
+
+
+def machine_disks(settings: Mapping[str, Any]) -> list[str]:
+    """Return the disks in the settings of one machine with parity. Empty for any other node."""
+    return list(settings.get("machine", {}).get("disks", ()))
+
+
+def configured_data_dir(settings: Mapping[str, Any]) -> str | None:
+    """Return the data directory in a node's settings. With parity, the first disk stands for it."""
+    data_dir: str | None = settings.get("storage", {}).get("data_dir")
+    return next(iter(machine_disks(settings)), data_dir)
 
 
 def content_of(path: str) -> str:
@@ -66,7 +80,7 @@ def _content(directory: Path, *layouts: layout.Layout) -> set[str]:
     for entry in directory.iterdir():
         if layout.HOUSEKEEPING.fullmatch(entry.name):
             continue
-        inner = _subdirectory(entry, layouts or (layout.DATA_DIRECTORY, layout.DEVICE))
+        inner = _subdirectory(entry, layouts or _STORE_LAYOUTS)
         with contextlib.suppress(OSError):
             if inner is not None and any(entry.iterdir()) and not _content(entry, inner):
                 continue
@@ -76,12 +90,13 @@ def _content(directory: Path, *layouts: layout.Layout) -> set[str]:
 
 def holds_store(path: str) -> bool:
     """Whether a server has initialized this data directory, and the directory is not retired."""
-    return content_of(path) == USED and (Path(path) / _IDENTITY).exists()
+    names = (_IDENTITY, _MACHINE_IDENTITY)
+    return content_of(path) == USED and any((Path(path) / name).exists() for name in names)
 
 
 def is_identified(directory: Path) -> bool:
     """Whether a file shows that a server has used this directory for its data or as a device."""
-    names = (_IDENTITY, _DEVICE_IDENTITY, _MARKER, CLAIM)
+    names = (*_IDENTITIES, CLAIM)
     return any((directory / name).exists() for name in names)
 
 
@@ -92,6 +107,14 @@ def is_device_of(device: Path, data_dir: Path) -> bool:
         return bool(owner == json.loads((data_dir / _IDENTITY).read_bytes())["node_id"])
     except (OSError, ValueError, KeyError, TypeError):
         return False
+
+
+def store_of(disk: Path) -> str | None:
+    """Return the ID of the store with parity that a disk belongs to, if the disk is readable."""
+    try:
+        return str(json.loads((disk / _MACHINE_IDENTITY).read_bytes())["disk"]["store"]["store_id"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
 
 
 def linked_entries(directory: Path) -> list[Path]:
@@ -118,7 +141,7 @@ def unrelated_file(data_dir: Path) -> Path | None:
 def _files_outside_stores(directory: Path) -> Iterator[Path]:
     """Yield the files below `directory`, except those in a node's data directory or device."""
     with contextlib.suppress(OSError):
-        if any((directory / name).exists() for name in (_IDENTITY, _DEVICE_IDENTITY, _MARKER)):
+        if any((directory / name).exists() for name in _IDENTITIES):
             return
         for entry in directory.iterdir():
             if entry.name == CLAIM or layout.HOUSEKEEPING.fullmatch(entry.name):
@@ -189,6 +212,8 @@ def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
 
 def _layouts_of(directory: Path) -> tuple[layout.Layout, ...]:
     data = (layout.DATA_DIRECTORY, _CLAIMS)
+    if (directory / _MACHINE_IDENTITY).exists():
+        return (layout.MACHINE_DISK, _CLAIMS)
     if not (directory / _DEVICE_IDENTITY).exists():
         return data
     return (layout.DEVICE, *(data if (directory / _IDENTITY).exists() else ()))
@@ -205,14 +230,14 @@ def _remove_own(directory: Path, layouts: Sequence[layout.Layout]) -> None:
 
     The identity files are deleted last, so that an interrupted deletion can be repeated.
     """
-    last = {_DEVICE_IDENTITY: 1, CLAIM: 2, _IDENTITY: 3}
+    last = {_DEVICE_IDENTITY: 1, CLAIM: 2, _IDENTITY: 3, _MACHINE_IDENTITY: 3}
     for entry in sorted(directory.iterdir(), key=lambda each: last.get(each.name, 0)):
         inner = _subdirectory(entry, layouts)
         if inner is None:
             is_own = any(each.has_file(entry.name) for each in (*layouts, layout.TEMPORARY_FILES))
             if is_own and (entry.is_symlink() or not entry.is_dir()):
                 entry.unlink(missing_ok=True)
-        elif not _is_live_store(entry):
+        elif layout.MACHINE_DISK in layouts or not _is_live_store(entry):
             _remove_own(entry, (inner,))
             with contextlib.suppress(OSError):  # It holds other files.
                 entry.rmdir()

@@ -22,7 +22,14 @@ from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateEr
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.substrates.blockers import Blocker, wait_until_unblocked, when_unblocked
 from rucket_platform.substrates.cluster_checks import RedundancyCheck
-from rucket_platform.substrates.data_directories import EMPTY, RETIRED, UNREADABLE, USED
+from rucket_platform.substrates.data_directories import (
+    EMPTY,
+    RETIRED,
+    UNREADABLE,
+    USED,
+    configured_data_dir,
+    machine_disks,
+)
 from rucket_platform.substrates.rolling_restarts import is_down
 
 if TYPE_CHECKING:
@@ -71,16 +78,19 @@ class DiskLayout:
 
     Attributes:
         devices: The tables of `storage.devices`. Empty if all blobs are in the data directory.
+        disks: The directories of `machine.disks`, which replace both other fields.
     """
 
     data_dir: str
     devices: tuple[Mapping[str, Any], ...] = ()
+    disks: tuple[str, ...] = ()
 
     @classmethod
     def from_settings(cls, data_dir: str, sections: Mapping[str, Any]) -> DiskLayout:
         """Read the layout from a node's settings."""
         devices = sections.get("storage", {}).get("devices", ())
-        return cls(posixpath.normpath(data_dir), tuple(devices))
+        disks = tuple(map(posixpath.normpath, machine_disks(sections)))
+        return cls(posixpath.normpath(data_dir), tuple(devices), disks)
 
     @property
     def blob_devices(self) -> dict[str, Mapping[str, Any]]:
@@ -93,7 +103,7 @@ class DiskLayout:
         """The data directory and the devices outside it."""
         root = PurePosixPath(self.data_dir)
         outside = (entry for entry in self.blob_devices if root not in PurePosixPath(entry).parents)
-        return (self.data_dir, *outside)
+        return self.disks or (self.data_dir, *outside)
 
 
 def change_disks(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
@@ -103,13 +113,20 @@ def change_disks(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
         SubstrateError: The change would put data at risk. The node keeps its data.
     """
     settings = peers.settings(plan.name)
-    data_dir = settings.get("storage", {}).get("data_dir")
+    data_dir = configured_data_dir(settings)
     if data_dir is None:
         return
     current, members = (
         DiskLayout.from_settings(data_dir, settings),
         list(member_addresses(settings)),
     )
+    if current.disks != _layout(plan).disks:
+        raise SubstrateError(
+            f"Node {plan.region}/{plan.name} was not changed, because `parity` and the devices of "
+            "a node with parity cannot change. Restore their previous values. To replace a disk, "
+            "mount an empty disk at the same path. For another layout, deploy a new region and "
+            "replicate or copy the objects to it."
+        )
     is_changed = current.directories != _layout(plan).directories
     if is_changed or _was_interrupted(current, members, disks):
         _DiskChange(plan, current, members, disks, peers).run()

@@ -199,7 +199,7 @@ class NodeFiles:
             if data_directories.content_of(str(entry)) == data_directories.RETIRED
         ]
         # Devices come first, because only the data directory proves that they belong to this node.
-        for directory in (*self._own_devices(data_dir), data_dir, *retired):
+        for directory in (*self._own_devices(data_dir), *self._own_disks(), data_dir, *retired):
             self._erase(directory)
         data_directories.remove_entries(self.directory, _NODE_ENTRIES)
         # The data directory may have been several levels below the node's directory.
@@ -224,6 +224,21 @@ class NodeFiles:
                 _logger.warning(
                     "Did not erase %s, because it is not mounted or is not a device of node %s.",
                     device,
+                    self.directory.name,
+                )
+
+    def _own_disks(self) -> Iterator[Path]:
+        """Yield the further disks of a machine with parity, and report those of another store."""
+        disks = [Path(path) for path in data_directories.machine_disks(self.read_settings())]
+        stores = [data_directories.store_of(disk) for disk in disks]
+        own = max(filter(None, stores), key=stores.count, default=None)
+        for disk, store in zip(disks[1:], stores[1:], strict=True):
+            if store is not None and store == own:
+                yield disk
+            else:
+                _logger.warning(
+                    "Did not erase %s, because it is not mounted or is not a disk of node %s.",
+                    disk,
                     self.directory.name,
                 )
 

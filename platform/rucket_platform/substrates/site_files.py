@@ -14,7 +14,12 @@ import tomllib
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from rucket_platform.substrates.data_directories import CLAIM, holds_store, unrelated_file
+from rucket_platform.substrates.data_directories import (
+    CLAIM,
+    configured_data_dir,
+    holds_store,
+    unrelated_file,
+)
 
 KEYS = "access-keys.json"
 _INSTALLATION_FILES = ("rucket.toml", "stack")
@@ -139,8 +144,9 @@ def write_keys(directory: str, document: dict[str, Any]) -> None:
 def _configured_data_dir(directory: str) -> str | None:
     try:
         text = Path(directory, "rucket.toml").read_text(encoding="utf-8")
-        return str(tomllib.loads(text)["storage"]["data_dir"])
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+        data_dir = configured_data_dir(tomllib.loads(text))
+        return None if data_dir is None else str(data_dir)
+    except (FileNotFoundError, ValueError, AttributeError, TypeError):
         return None
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.substrates.container_files import ContainerFiles
+from rucket_platform.substrates.data_directories import configured_data_dir
 from rucket_platform.substrates.node_files import NodeFiles, digest
 from rucket_platform.substrates.ports import require_free
 
@@ -24,9 +25,9 @@ def is_conclusive(plan: NodePlan, exit_code: int) -> bool:
     node moves into or out of a container, its files may still belong to another user. In these
     cases, only invalid settings count.
     """
-    storage = NodeFiles(plan.directory).read_settings().get("storage", {})
+    data_dir = configured_data_dir(NodeFiles(plan.directory).read_settings())
     is_switching = ContainerFiles(plan.directory).record.exists() != (plan.image is not None)
-    if is_switching or storage.get("data_dir") != plan.settings.data_dir:
+    if is_switching or data_dir != plan.settings.data_dir:
         return exit_code == _EXIT_INVALID_SETTINGS
     return exit_code != 0
 

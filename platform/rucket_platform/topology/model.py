@@ -114,6 +114,7 @@ class Node:
     host: str | None = None
     settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict, hash=False)
     console_port: int | None = None
+    parity: bool = False
 
     @property
     def replication_port(self) -> int:

@@ -11,6 +11,7 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.topology.model import (
     MEMBER_COUNT_MIN,
     CanonicalIdOf,
+    Device,
 )
 from rucket_platform.topology.setting_checks import check_settings
 from rucket_platform.topology.value_checks import (
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology.model import Credentials, Node, Region
 
 _WEIGHT_MAX = 1_000_000
+_PARITY_DEVICE_COUNTS = range(3, 17)
 _BUCKET_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 
 
@@ -68,6 +70,31 @@ def _check_node(node: Node, path: str, *, is_cluster: bool) -> None:
             "because the cluster also uses the next higher port.",
         )
     _check_devices(node, f"{path}.devices")
+    if node.parity:
+        _check_parity(node, path, is_cluster=is_cluster)
+
+
+def _check_parity(node: Node, path: str, *, is_cluster: bool) -> None:
+    if is_cluster:
+        raise TopologyError(
+            f"{path}.parity",
+            "this field applies only to a region with one node. A cluster spreads its fragments "
+            "over the devices of all nodes without this field.",
+        )
+    if len(node.devices) not in _PARITY_DEVICE_COUNTS:
+        raise TopologyError(
+            f"{path}.devices",
+            f"{len(node.devices)} devices are declared, but parity needs "
+            f"{_PARITY_DEVICE_COUNTS[0]} to {_PARITY_DEVICE_COUNTS[-1]}. Declare a directory on "
+            "each disk.",
+        )
+    for position, device in enumerate(node.devices):
+        if device != Device(device.path, allow_root_disk=device.allow_root_disk):
+            raise TopologyError(
+                f"{path}.devices[{position}]",
+                "with parity, every device stores a fragment of each object. Remove `weight`, "
+                "`storage_classes` and `draining`.",
+            )
 
 
 def _check_devices(node: Node, path: str) -> None:

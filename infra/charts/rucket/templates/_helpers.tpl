@@ -106,7 +106,11 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- if .Values.geo.regions -}}
 {{- $_ := set $settings "geo" (dict "regions" .Values.geo.regions "bind" "0.0.0.0:9004") -}}
 {{- end -}}
-{{- with .Values.persistence.devices -}}
+{{- if .Values.persistence.parity -}}
+{{- $_ := unset $settings.storage "data_dir" -}}
+{{- $_ := set $settings "machine" (dict "disks" (include "rucket.parityDisks" . | splitList " ")) -}}
+{{- end -}}
+{{- with and (not .Values.persistence.parity) .Values.persistence.devices -}}
 {{- $weight := $.Values.persistence.weight -}}
 {{- $devices := list (dict "path" "/data/blobs" "weight" (ternary 1 $weight (kindIs "invalid" $weight))) -}}
 {{- range . -}}

@@ -25,6 +25,37 @@
 {{- ternary (divf $bytes 1000) $bytes (eq $unit "m") | ceil | int64 -}}
 {{- end -}}
 
+{{/* The directories of a single server with parity, separated by spaces. Empty without parity. */}}
+{{- define "rucket.parityDisks" -}}
+{{- if .Values.persistence.parity -}}
+{{- $paths := list -}}
+{{- range .Values.persistence.devices }}{{ $paths = append $paths (printf "/devices/%s/rucket" .name) }}{{ end -}}
+{{- prepend (sortAlpha $paths) "/data" | join " " -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Takes the root context and the live StatefulSet, which is empty during an installation. */}}
+{{- define "rucket.validateParity" -}}
+{{- $root := first . -}}
+{{- $values := $root.Values.persistence -}}
+{{- if and (last .) (ne (dig "metadata" "annotations" "rucket/parity-disks" "" (last .)) (include "rucket.parityDisks" $root)) -}}
+{{- fail "persistence.parity and the devices of a server with parity cannot change. Restore their previous values. For another layout, install a new release and copy the objects to it." -}}
+{{- end -}}
+{{- if $values.parity -}}
+{{- if ne (int $root.Values.replicaCount) 1 -}}
+{{- fail "persistence.parity needs replicaCount 1. A cluster spreads its fragments over the volumes of all pods without this value." -}}
+{{- end -}}
+{{- if or (lt (len $values.devices) 2) (gt (len $values.devices) 15) -}}
+{{- fail "persistence.parity needs 2 to 15 entries in persistence.devices, in addition to the data volume." -}}
+{{- end -}}
+{{- range append $values.devices (pick $values "weight") -}}
+{{- if or .draining .storageClasses (ne (toString (dig "weight" 1 .)) "1") -}}
+{{- fail "With persistence.parity, every volume stores a fragment of each object. Remove weight, storageClasses and draining from `persistence`." -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "rucket.validateVolumes" -}}
 {{- if and .Values.persistence.existingClaim (gt (int .Values.replicaCount) 1) -}}
 {{- fail (printf "persistence.existingClaim is for a single server, because the pods of a cluster cannot share a volume. For a cluster, create the claims data-%s-0, data-%[1]s-1 and so on before you install the chart." (include "rucket.fullname" .)) -}}

@@ -6,6 +6,7 @@
 {{- include "rucket.requireReadyPods" . }}
 {{- end }}
 {{- include "rucket.validateVolumes" . }}
+{{- include "rucket.validateParity" (list . $before) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,6 +15,9 @@ metadata:
   annotations:
     checksum/pod: {{ sha256sum $pod }}
     rucket/drains-on-rollback: "true"
+    {{- with include "rucket.parityDisks" . }}
+    rucket/parity-disks: {{ quote . }}
+    {{- end }}
 spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ $name }}-headless

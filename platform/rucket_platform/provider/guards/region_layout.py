@@ -14,6 +14,7 @@ from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import is_unknown
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import GEO
+from rucket_platform.substrates.data_directories import configured_data_dir
 from rucket_platform.substrates.helm_releases import ReleasePlan
 from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.substrate import NodeStatus
@@ -182,7 +183,7 @@ class DeployedRegion:
 
     def has_data_dir(self, node: str, data_dir: str) -> bool:
         """Whether the node already uses this data directory."""
-        current = self.settings.get(node, {}).get("storage", {}).get("data_dir", "")
+        current = configured_data_dir(self.settings.get(node, {})) or ""
         return bool(posixpath.normpath(current) == posixpath.normpath(data_dir))
 
     def continues_without(self, node: str) -> bool:

@@ -8,6 +8,10 @@ bench: .venv/installed ## Compare speed with other stores: make bench ARGS="--mi
 bench-page: .venv/installed ## Run all benchmarks of docs/reference/performance.md and write its tables (needs root and strace)
 	@.venv/bin/python -m loadtests.bench.page $(ARGS)
 
+.PHONY: bench-disks
+bench-disks: .venv/installed ## Compare machines with several disks with MinIO: make bench-disks ARGS="--minio FILE --mc FILE --hard-disks"
+	@.venv/bin/python -m loadtests.bench.disks $(ARGS)
+
 .PHONY: bench-engines
 bench-engines: .venv/installed ## Compare SQLite with LMDB on the rows of the metadata index
 	@.venv/bin/python -m tests.benchmarks.engines $(ARGS)

@@ -349,6 +349,10 @@ class AdminClient:
         """Remove the record of a lost device from the responding node."""
         self._request("DELETE", f"/devices/{number}")
 
+    def start_job(self, name: str) -> None:
+        """Run a background job on all nodes now, instead of at its next scheduled time."""
+        self._request("POST", f"/jobs/{name}/start")
+
     def locate(self, bucket: str, key: str) -> tuple[BlobLocation, ...]:
         """Return the locations of an object's blobs.
 

@@ -1,0 +1,46 @@
+"""The layouts, targets and I/O limits of the benchmark for several disks."""
+
+import argparse
+from pathlib import Path
+
+import pytest
+
+from loadtests.bench.disks import Layout, Row, parse_layouts
+from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.hard_disks import IoGroup
+
+
+def test_a_layout_gives_each_node_its_own_disks() -> None:
+    assert parse_layouts("1x8,3x4") == [Layout(1, 8), Layout(3, 4)]
+    nodes = Layout(3, 4).directories(Path("/d"))
+    assert (len(nodes), len({disk for node in nodes for disk in node})) == (3, 12)
+
+
+@pytest.mark.parametrize("text", ["", "2x4", "1x3", "1x17", "3x4,"])
+def test_a_layout_that_one_of_the_stores_cannot_run_is_refused(text: str) -> None:
+    with pytest.raises(argparse.ArgumentTypeError, match="is not a layout"):
+        parse_layouts(text)
+
+
+def test_a_target_is_missed_only_by_a_measured_ratio() -> None:
+    values = {"Rucket": 3.0, "MinIO": 2.0}
+
+    assert Row("space", values, ratio_max=1.05).misses_target
+    assert Row("rate", values, ratio_min=2).misses_target
+    assert not Row("rate", values, ratio_min=0.8).misses_target
+    assert not Row("no target", values).misses_target
+    assert not Row("alone", {"Rucket": 3.0}, ratio_max=1.05).misses_target
+
+
+def test_a_group_limits_reads_and_writes_of_only_the_given_device(tmp_path: Path) -> None:
+    with pytest.raises(EndpointError, match="cannot create a cgroup"):
+        IoGroup(tmp_path)
+    (tmp_path / "blkio").mkdir()
+
+    IoGroup(tmp_path).limit("7:3")
+
+    assert {each.name: each.read_text() for each in tmp_path.glob("blkio/*/*")} == {
+        f"blkio.throttle.{direction}_{unit}_device": f"7:3 {limit}"
+        for direction in ("read", "write")
+        for unit, limit in (("iops", 150), ("bps", 200_000_000))
+    }

@@ -50,6 +50,7 @@ EXAMPLES = {
     "/X/": "/0/",
     "MS-RANDOM": f"{1:015}-{1:016}",
     "RANGE": "1h",
+    r"(?m)^owner\.json": "blobs/owner.json",
     r"tmp-\*": f"tmp-{1:024}",
     r"run/\n": "run/jobs\n",
     r"run/devices/\n": "run/devices/1.lost\n",
@@ -61,7 +62,9 @@ EXAMPLES = {
 
 def documented_files():
     manual = (REPOSITORY / "docs/internals/on_disk_format.md").read_text()
-    tables = manual.partition("## Disks of a machine with parity")[0].replace("XXXXXXXX", "0123cdef")
+    tables = manual.partition("## Disks of a machine with parity")[0].replace(
+        "XXXXXXXX", "0123cdef"
+    )
     tables = tables.replace("POSITION", f"{12:020}")
     paths = "\n".join(re.findall(r"(?m)^\| `([^`]+)`", tables)) + "\n"
     for placeholder, example in EXAMPLES.items():

@@ -112,7 +112,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--hard-disks", action="store_true", help="use slow disks (needs root)")
     parser.add_count("--mib", 1024, "MiB of objects to store for each object size")
-    parser.add_count("--settle", 30, "seconds to wait before measuring space and memory")
+    parser.add_count("--settle", 30, "seconds for which a store may settle before a measurement")
     parser.add_count("--fragments-from-kib", None, "Rucket's cluster.fragments_from_bytes in KiB")
     return parser.run(_measure, arguments)
 
@@ -264,6 +264,7 @@ def _hard_disk_rates(
     deployment: OnDisks, last_disk: HardDisk, options: argparse.Namespace
 ) -> Iterator[tuple[str, float]]:
     store, stored_mib = deployment.store, 0.0
+    time.sleep(options.settle)  # A new cluster stores replicas until it has agreed on its layout.
     # Medium objects need far more operations per byte.
     for size_bytes, share, connection_count in (
         (LARGE_BYTES, 1, LARGE_CONNECTION_COUNT),
@@ -302,13 +303,14 @@ def _evict(deployment: OnDisks, settle_s: float) -> None:
 def _fragment_bytes(disk: HardDisk) -> int:
     """Return the size of the complete fragments of large objects on a disk.
 
-    MinIO builds a fragment in a hidden directory, and Rucket builds it without a name.
+    MinIO builds a fragment in a hidden directory, and Rucket builds it without a name. Whole
+    replicas do not count, because they may return to another disk.
     """
     return sum(
         found.st_size
         for path, found in _files([disk.directory])
         if _FRAGMENT_NAME.fullmatch(path.name)
-        and found.st_size > MIB
+        and MIB < found.st_size < LARGE_BYTES
         and not path.relative_to(disk.directory).parts[0].startswith(".")
     )
 

@@ -62,10 +62,8 @@ EXAMPLES = {
 
 def documented_files():
     manual = (REPOSITORY / "docs/internals/on_disk_format.md").read_text()
-    tables = manual.partition("## Disks of a machine with parity")[0].replace(
-        "XXXXXXXX", "0123cdef"
-    )
-    tables = tables.replace("POSITION", f"{12:020}")
+    tables = manual.partition("## Disks of a machine with parity")[0]
+    tables = tables.replace("XXXXXXXX", "0123cdef").replace("POSITION", f"{12:020}")
     paths = "\n".join(re.findall(r"(?m)^\| `([^`]+)`", tables)) + "\n"
     for placeholder, example in EXAMPLES.items():
         paths = re.sub(placeholder, example, paths)

@@ -413,7 +413,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Checks whether the nodes in `?nodes=a,b` can be [stopped "
                 "safely](../guides/cluster.md#checking-before-you-stop-or-erase-nodes). "
-                "Returns `is_safe`, "
+                "An entry such as `a:2` or `a:/data2` names a device. Returns `is_safe`, the "
+                "cluster's current `tolerance`, "
                 "the `reasons`, and a sample of the `objects` at risk. The HTTP status is 200 "
                 "whether or not it is safe to stop the nodes."
             ),
@@ -424,6 +425,16 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Checks whether the nodes in `?nodes=a,b` can be erased safely. Add `strict=true` "
                 "to require full redundancy. The response has the same form as for `ok-to-stop`."
+            ),
+            None,
+        ),
+        (
+            "GET /_cluster/layout",
+            (
+                "Compares the current layout with the layout for `?fragments_per=disk` or `node`, "
+                "and changes nothing. Returns the usable space and the tolerated failures `before` "
+                "and `after`, the `pending_bytes` to rewrite, `warnings` and the `next_step`. The "
+                "request reads the metadata of all objects."
             ),
             None,
         ),

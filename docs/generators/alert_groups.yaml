@@ -137,9 +137,11 @@ rucket-cluster:
   RucketReplicasMissing:
     summary: Replicas of {{ $value }} blobs are missing in region {{ $labels.region }}
     description: Objects are under-replicated and tolerate fewer node failures.
+  RucketRedundancyExhausted:
+    summary: Region {{ $labels.region }} cannot lose another disk
   RucketFragmentsUnfit:
-    summary: Region {{ $labels.region }} has {{ $value }} blobs with more fragments than nodes
-    description: These erasure-coded blobs have not been re-encoded for the smaller cluster. Check the leader's log for the cause.
+    summary: Region {{ $labels.region }} has {{ $value }} blobs that do not fit its layout
+    description: These erasure-coded blobs have not been re-encoded for fewer nodes or disks. Check the leader's log for the cause.
   RucketBlobsLost:
     summary: Blobs of region {{ $labels.region }} are lost
     description: Node {{ $labels.node }} has found unrecoverable objects. List them with rucket cluster lost-objects, and restore them from a backup.

@@ -362,14 +362,23 @@ groups:
       summary: Replicas of {{ $value }} blobs are missing in region {{ $labels.region }}
       description: Objects are under-replicated and tolerate fewer node failures.
       runbook: docs/reference/alerts.md#rucketreplicasmissing
+  - alert: RucketRedundancyExhausted
+    expr: max by (region) (rucket_cluster_redundancy_exhausted) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.region }} cannot lose another disk
+      description: So many disks or nodes are down that the loss of another disk can make objects unreadable or stop the cluster.
+      runbook: docs/reference/alerts.md#rucketredundancyexhausted
   - alert: RucketFragmentsUnfit
     expr: sum by (region) (rucket_repair_unfit_blobs) > 0
     for: 6h
     labels:
       severity: warning
     annotations:
-      summary: Region {{ $labels.region }} has {{ $value }} blobs with more fragments than nodes
-      description: These erasure-coded blobs have not been re-encoded for the smaller cluster. Check the leader's log for the cause.
+      summary: Region {{ $labels.region }} has {{ $value }} blobs that do not fit its layout
+      description: These erasure-coded blobs have not been re-encoded for fewer nodes or disks. Check the leader's log for the cause.
       runbook: docs/reference/alerts.md#rucketfragmentsunfit
   - alert: RucketBlobsLost
     expr: |-

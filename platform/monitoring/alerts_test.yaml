@@ -90,6 +90,21 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "Redundancy: no further disk can be lost"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_cluster_redundancy_exhausted{region="eu", node="a"}', values: "0x9 1x29 0x9"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RucketRedundancyExhausted"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples: []
   - name: "Integrity: the scrubber finds damage, and checkpoints fail"
     interval: 1m
     input_series:

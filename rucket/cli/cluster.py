@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import typer
 
-from rucket.cli import cluster_safety
+from rucket.cli import cluster_layout, cluster_safety
 from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
 from rucket.cli.admin.options import (
     Column,
@@ -24,6 +24,7 @@ from rucket.cli.admin.options import (
 )
 from rucket.cli.command_group import command_group
 from rucket.cli.server_options import ConfirmedOption
+from rucket.cli.tolerance_text import print_tolerance
 from rucket.console.formatting import format_bytes, format_duration
 from rucket.model.errors import ConfigurationError
 from rucket.recovery.leave_cluster import keep_only_blobs, leave_cluster
@@ -152,6 +153,7 @@ def list_nodes(
         "surplus": lambda node: node["work"][2] if node["work"] else _UNKNOWN,
     }
     print_table(response["nodes"], columns)
+    print_tolerance(response.get("tolerance"), err=True)
     for node in response["nodes"]:
         if node["work"] and node["work"][0]:
             figures = _format_repair(node.get("repair", {}))
@@ -164,8 +166,9 @@ def list_nodes(
     for name, choice in sorted(placement.get("differing", {}).items()):
         typer.echo(
             f"node {name} is configured with the placement {choice}, but the cluster uses "
-            f"{placement['agreed'] or 'its previous placement'}. Changes to cluster.copies and "
-            "cluster.placement take effect only after you apply them to all nodes"
+            f"{placement['agreed'] or 'its previous placement'}. Changes to cluster.copies, "
+            "cluster.placement and cluster.fragments_per take effect only after you apply them "
+            "to all nodes"
             + ("" if placement["agreed"] else ". Start any node that has not reported its setting"),
             err=True,
         )
@@ -252,6 +255,7 @@ app.command("safe-to-destroy", epilog=cluster_safety.SAFE_TO_DESTROY_EPILOG)(
     cluster_safety.safe_to_destroy
 )
 app.command("lost-objects")(cluster_safety.lost_objects)
+app.command(epilog=cluster_layout.EPILOG)(cluster_layout.layout)
 
 
 @app.command(epilog=_MAINTENANCE_EPILOG)
@@ -453,8 +457,9 @@ def keep_blobs(
 ) -> None:
     """Archive a node's metadata, so that the node can join a recovered cluster with its blobs.
 
-    In a cluster of more than three nodes, the node on which you ran `recover` lacks some blobs. Run
-    this command on the other surviving nodes. They then join as new nodes and keep their blobs.
+    If a cluster has more than three nodes or uses erasure coding, the node on which you ran
+    `recover` lacks some blobs. Run this command on the other surviving nodes. They then join as new
+    nodes and keep their blobs.
     """
     archive_path = keep_only_blobs(data_dir, is_confirmed=is_confirmed)
     if not is_confirmed:

@@ -17,19 +17,26 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
+from rucket.cli.tolerance_text import print_tolerance
 
 OK_TO_STOP_EPILOG: Final = """\b
   rucket cluster ok-to-stop node-2
   rucket cluster ok-to-stop node-2 node-5 -f json
+  rucket cluster ok-to-stop node-2:/data3
 """
 
 SAFE_TO_DESTROY_EPILOG: Final = """\b
   rucket cluster safe-to-destroy node-2
   rucket cluster safe-to-destroy node-2 --strict
+  rucket cluster safe-to-destroy node-2:1
 """
 
 NodesArgument: TypeAlias = Annotated[
-    list[str], typer.Argument(metavar="NODE...", help="The names of the nodes.")
+    list[str],
+    typer.Argument(
+        metavar="NODE[:DEVICE]...",
+        help="The names of nodes, each optionally with the number or path of one of its devices.",
+    ),
 ]
 
 
@@ -39,7 +46,7 @@ def ok_to_stop(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Check whether the cluster can serve reads and writes while these nodes are stopped.
+    """Check whether the cluster can serve reads and writes without these nodes or devices.
 
     The exit code is 0 if it can, and 1 if it cannot or if the check fails.
     """
@@ -70,10 +77,10 @@ def safe_to_destroy(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Check whether the data on these nodes can be erased.
+    """Check whether the data on these nodes or devices can be erased.
 
     Erasing it is safe if a quorum would remain and every object would still have a spare fragment
-    or replica on other nodes. The exit code is 0 if it is safe, and 1 if it is not or if the check
+    or replica elsewhere. The exit code is 0 if it is safe, and 1 if it is not or if the check
     fails.
     """
     response = connect(endpoint, config).request(
@@ -122,7 +129,7 @@ def lost_objects(
 
 
 def _print_verdict(response: dict[str, Any], action: str, output: Format) -> None:
-    nodes = ", ".join(response["nodes"])
+    nodes = ", ".join([*response["nodes"], *response.get("devices", ())])
     if output is Format.JSON:
         print_json(response)
     elif response["is_safe"]:
@@ -132,6 +139,10 @@ def _print_verdict(response: dict[str, Any], action: str, output: Format) -> Non
         if response["objects"]:
             typer.echo()
             print_table(response["objects"], _columns() | {"remaining": "remaining_count"})
+    if output is not Format.JSON:
+        for note in response.get("notes", ()):
+            typer.echo(note)
+        print_tolerance(response.get("tolerance"))
     raise typer.Exit(0 if response["is_safe"] else 1)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -10,7 +11,7 @@ from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import GROUP_COUNT, shape
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from rucket.cluster.placement import ClusterMap
 
@@ -25,16 +26,42 @@ class UsableSpace(NamedTuple):
 
 
 def usable_space(
-    cluster_map: ClusterMap, preferred: Profile | None, space_bytes: Mapping[str, int]
+    cluster_map: ClusterMap,
+    preferred: Profile | None,
+    space_bytes: Mapping[str, int | Sequence[int]],
 ) -> UsableSpace | None:
     """Returns what fits into the given space of each node, or None if some space is unknown.
 
     The first call for a placement can take a second.
+
+    Args:
+        space_bytes: The space of each node, either in total or for each of its disks.
     """
     if not cluster_map.nodes or any(node.name not in space_bytes for node in cluster_map.nodes):
         return None
     shares = _stored_shares(cluster_map, preferred)
-    return min(UsableSpace(int(space_bytes[name] / share), name) for name, share in shares.items())
+    profile = preferred and cluster_map.profile_for(preferred)
+    data_count = profile.data_count if profile else 1
+    return min(
+        UsableSpace(int(_fillable_bytes(space_bytes[name], share * data_count) / share), name)
+        for name, share in shares.items()
+    )
+
+
+def _fillable_bytes(space_bytes: int | Sequence[int], file_count: float) -> float:
+    """Returns how much a node can store if it puts `file_count` files of a blob on separate disks.
+
+    A large disk is then of use only as long as enough other disks have space.
+    """
+    if isinstance(space_bytes, int):
+        return space_bytes
+    ordered = sorted(space_bytes, reverse=True)
+    file_count = min(round(file_count, 6), len(ordered))
+    limits = (
+        sum(ordered[large_count:]) * (file_count / (file_count - large_count))
+        for large_count in range(math.ceil(file_count))
+    )
+    return min(limits, default=0)
 
 
 @lru_cache(maxsize=4)
@@ -75,8 +102,17 @@ def reencoding(
         return None
     current, wanted = before.profile_for(preferred), after.profile_for(preferred)
     slot_count = before.slot_count_for(current) if current else 1
-    is_allowed = slot_count == 1 or after.policy.is_per_disk
-    is_too_wide = current is not None and not (is_allowed and after.can_place(current, slot_count))
-    if is_too_wide or (wanted and is_wider(wanted, current, after.policy.replica_count)):
+    if needs_reencoding(current, slot_count, after, preferred):
         return str(current or "replicas"), str(wanted or "replicas")
     return None
+
+
+def needs_reencoding(
+    current: Profile | None, slot_count: int, cluster_map: ClusterMap, preferred: Profile | None
+) -> bool:
+    """Returns whether a placement rewrites a large blob with the given profile and slot count."""
+    is_allowed = slot_count == 1 or cluster_map.policy.is_per_disk
+    if current is not None and not (is_allowed and cluster_map.can_place(current, slot_count)):
+        return True
+    wanted = preferred and cluster_map.profile_for(preferred)
+    return wanted is not None and is_wider(wanted, current, cluster_map.policy.replica_count)

@@ -59,6 +59,7 @@ class MonitoringFiles:
                     age_ms = max(0, self._clock.wall_ms() - status.sampled_ms)
                     status = msgspec.structs.replace(status, age_ms=age_ms)
                 report = self._report.read()
+                status = msgspec.structs.replace(status, gaps=report.gaps)
                 if report.work.missing_blobs or report.progress.remaining_bytes:
                     status = msgspec.structs.replace(status, repair=report.known_progress)
                 elif report.awaits_first_count:

@@ -9,7 +9,7 @@ slot, so a *file ID* must pass through `blob_of` before any lookup.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.crc32c import crc32c
 from rucket.model.names import ID_SIZE_BYTES, BlobId
@@ -25,6 +25,25 @@ COUNT_MASK: Final = (1 << COUNT_BITS) - 1
 
 _CODED_KIND: Final = 0xB3
 _CACHED_BLOBS_MAX: Final = 1024
+
+
+class StripeLayout(NamedTuple):
+    """How a blob is erasure-coded.
+
+    Attributes:
+        slot_count: the maximum number of the blob's fragments on one node.
+    """
+
+    data_count: int
+    parity_count: int
+    slot_count: int
+
+
+def layout_of(blob_id: bytes) -> StripeLayout | None:
+    """Returns the layout of an erasure-coded blob, or None for any other blob."""
+    if blob_id[0] != _CODED_KIND or len(blob_id) != ID_SIZE_BYTES or not _is_valid(blob_id):
+        return None
+    return StripeLayout(blob_id[10] & COUNT_MASK, blob_id[11] & COUNT_MASK, slot_count_of(blob_id))
 
 
 def slot_count_of(blob_id: bytes) -> int:

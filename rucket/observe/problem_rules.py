@@ -382,12 +382,21 @@ RULES: Final = (
         "Some objects are under-replicated and tolerate fewer node failures.",
     ),
     Rule(
+        "RucketRedundancyExhausted",
+        _WARNING,
+        15 * _MINUTE,
+        above("rucket_cluster_redundancy_exhausted", 0, "max by (region)"),
+        "No further disk can be lost",
+        "So many disks or nodes are down that the loss of another disk can make objects "
+        "unreadable or stop the cluster.",
+    ),
+    Rule(
         "RucketFragmentsUnfit",
         _WARNING,
         6 * _HOUR,
         above("rucket_repair_unfit_blobs", 0, "sum by (region)"),
-        "Some blobs have more fragments than the cluster has nodes",
-        "Erasure-coded blobs that still need to be re-encoded for the smaller cluster: {count}.",
+        "Some blobs do not fit the cluster's layout",
+        "Erasure-coded blobs that still need to be re-encoded for fewer nodes or disks: {count}.",
     ),
     Rule(
         "RucketBlobsLost",

@@ -13,7 +13,7 @@ from rucket.ports.cluster import NodeReport
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
-    from rucket.ports.cluster import RepairProgress
+    from rucket.ports.cluster import RepairGaps, RepairProgress
 
 
 class RepairMetrics:
@@ -121,6 +121,11 @@ class RepairMetrics:
         """Records the remaining bytes and the rate of this node's repair."""
         with self._report_lock:
             self._publish(progress=progress)
+
+    def has_gaps(self, gaps: RepairGaps | None) -> None:
+        """Records the result of a complete count, or None while the node is counting."""
+        with self._report_lock:
+            self._publish(gaps=gaps)
 
     def are_absent(self, by_node: Mapping[str, int], charged: int) -> None:
         """Records the number of missing blobs (replicas or fragments) for each node that is down.

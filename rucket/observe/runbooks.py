@@ -277,6 +277,13 @@ RUNBOOKS: Final = {
         "Check that the remaining nodes have free space. A node does not take over replicas if "
         "its disk usage exceeds `cluster.repair_fill_max`.",
     ),
+    "RucketRedundancyExhausted": _runbook(
+        "cluster.md#how-many-more-failures-the-cluster-survives",
+        "Do not stop or restart any working node, and do not remove any working disk.",
+        "Run `rucket admin status` to see which nodes and disks are down.",
+        "Start the nodes that are down. Mount or replace the disks that are lost.",
+        "Run `rucket cluster rebalance` to follow the repair.",
+    ),
     "RucketFragmentsUnfit": _runbook(
         "cluster.md#adding-and-removing-nodes",
         "Run `rucket admin job list`. If the `re-encoding` job is paused, resume it. If it is "

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from rucket.model.slot_ids import StripeLayout  # noqa: TC001 -- msgspec reads annotations
+
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
@@ -15,6 +17,7 @@ if TYPE_CHECKING:
 
 
 UNREACHABLE: Final = "unreachable"
+VOTING_ROLES: Final = ("leader", "follower")
 
 
 class MemberView(msgspec.Struct, frozen=True):
@@ -86,6 +89,11 @@ class ClusterView(msgspec.Struct, frozen=True):
         """False if a database stores the cluster's metadata."""
         return self.database is None
 
+    @property
+    def voters(self) -> Sequence[MemberView]:
+        """The nodes of which a majority is needed. Without designated voters, that is all nodes."""
+        return [member for member in self.members if member.is_voter] or self.members
+
 
 class Membership(Protocol):
     """The part of a node process that knows the other nodes and the leader."""
@@ -141,6 +149,25 @@ class RepairProgress(msgspec.Struct, frozen=True):
     measured_ms: int = 0
 
 
+class RepairGaps(msgspec.Struct, frozen=True):
+    """What a node's complete count of its missing blobs means for the redundancy of one blob.
+
+    Attributes:
+        placement: the fingerprint of the placement that the count is based on.
+        replica_count, fragment_count: the most files that the node lacks of a single replicated or
+            erasure-coded blob.
+        lost_devices: the devices that were already lost when the node counted.
+        layouts: the layouts of the cluster's erasure-coded blobs. A layout that is no longer in use
+            stays listed until the node's next full comparison.
+    """
+
+    placement: int
+    replica_count: int = 0
+    fragment_count: int = 0
+    lost_devices: tuple[int, ...] = ()
+    layouts: tuple[StripeLayout, ...] = ()
+
+
 class NodeReport(msgspec.Struct, frozen=True):
     """The status reported to peers by a node's maintenance process.
 
@@ -152,6 +179,7 @@ class NodeReport(msgspec.Struct, frozen=True):
         has_storage: whether at least one of the node's devices accepts blobs.
         awaits_first_count: whether the node has not completed a count since it started.
         absent: the number of unavailable replicas and fragments on each node that is down.
+        gaps: None while the node is counting, or if it runs an earlier release.
     """
 
     work: NodeWork = NodeWork(unseen_records=1)
@@ -161,6 +189,7 @@ class NodeReport(msgspec.Struct, frozen=True):
     progress: RepairProgress = RepairProgress()
     awaits_first_count: bool = False
     absent: dict[str, int] = msgspec.field(default_factory=dict)
+    gaps: RepairGaps | None = None
 
     @property
     def known_progress(self) -> RepairProgress:
@@ -196,6 +225,7 @@ class BlobRedundancy(msgspec.Struct, frozen=True):
         remaining_count: the number on the responding nodes that were not excluded.
         is_affected: whether an excluded node holds part of the blob, or did not respond.
         unreachable: the nodes that did not respond.
+        holders: the node of each stored file.
     """
 
     blob_id: bytes
@@ -205,6 +235,7 @@ class BlobRedundancy(msgspec.Struct, frozen=True):
     remaining_count: int
     is_affected: bool = False
     unreachable: tuple[str, ...] = ()
+    holders: tuple[str, ...] = ()
 
 
 @enum.unique

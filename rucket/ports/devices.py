@@ -30,6 +30,18 @@ class DeviceView:
 
 
 @dataclass(frozen=True, slots=True)
+class DiskView:
+    """The devices that share a physical disk, and therefore fail together.
+
+    Attributes:
+        has_metadata: whether the disk also stores the data directory.
+    """
+
+    devices: tuple[int, ...]
+    has_metadata: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class LostObject:
     """An object, or a part of an incomplete upload, whose data is no longer on any device.
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import msgspec
 
-from rucket.ports.cluster import RepairProgress  # noqa: TC001 -- msgspec reads annotations
-from rucket.ports.devices import DeviceView  # noqa: TC001 -- msgspec reads the annotations
+from rucket.ports.cluster import RepairGaps, RepairProgress  # noqa: TC001 -- for msgspec
+from rucket.ports.devices import DeviceView, DiskView  # noqa: TC001 -- for msgspec
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -168,6 +168,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
         target_lag_s: the bucket replication lag of each target.
         awaits_first_count: whether the node has yet to find out if it lacks any blobs.
         root_key_checksum: identifies the node's root key. Empty for an earlier release.
+        disks: the disks of the devices that respond. Empty for an earlier release.
+        gaps: see `rucket.ports.cluster.NodeReport`.
     """
 
     version: str = ""
@@ -185,6 +187,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     target_lag_s: dict[str, float] = {}
     awaits_first_count: bool = False
     root_key_checksum: bytes = b""
+    disks: tuple[DiskView, ...] = ()
+    gaps: RepairGaps | None = None
 
 
 class Monitoring(Protocol):

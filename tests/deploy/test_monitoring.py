@@ -30,6 +30,7 @@ OF_CLUSTERS: Final = {
     for title in (
         *("Leader", "Reachable voters", "Nodes not ready", "Under-replicated blobs"),
         *("Node reachability", "Raft log lag", "Elections", "Clocks", "Repair"),
+        *("Nodes to spare", "Disks to spare"),
     )
 }
 """Panels that are empty for a region of one node."""

@@ -93,6 +93,7 @@ def _list_nodes(procedure, cluster):
 
     # A slow machine causes warnings, and the last report of a lost node can have any figures.
     varying = r"(?m) (healthy|warning)|(?<=failed) .*$|^repair of .*$"
+    varying += r"|^(can lose| replicated| metadata| note) .*$"  # These wait for each node's count.
     procedure.run(
         "rucket cluster list-nodes", leader, repeats=True, any_order=True, varying=varying
     )

@@ -20,6 +20,7 @@ from rucket.cli.admin.options import (
     print_table,
 )
 from rucket.cli.terminal_text import one_line
+from rucket.cli.tolerance_text import tolerance_fields
 
 _GIB: Final = 1024**3
 _MIB: Final = 1024**2
@@ -44,6 +45,7 @@ def status(
             "problems": str(sum(each["is_confirmed"] for each in overview["problems"])),
             "lag": ", ".join(lags),
             "usable": _describe_usable(overview.get("usable")),
+            **tolerance_fields(overview.get("tolerance")),
         }
     )
     columns: dict[str, Column] = {

@@ -34,6 +34,7 @@ from rucket.cluster.blobs.group_references import (
 )
 from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of
+from rucket.model.slot_ids import layout_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.cluster.placement import ClusterMap
     from rucket.model.names import BlobId
+    from rucket.model.slot_ids import StripeLayout
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import ReplicaStore
 
@@ -105,6 +107,7 @@ class BlobComparison:
         map: The placement that the scans use.
         fragment_counts: The shapes of the erasure-coded blobs that have been seen in the
             index or the log. Any thread may read this attribute.
+        layouts: The layouts that have been seen since the last finished full scan began.
     """
 
     def __init__(self, local: ReplicaStore, members: Members, index: IndexReader) -> None:
@@ -116,6 +119,8 @@ class BlobComparison:
         self._irregular: set[tuple[int, int]] = set()
         self.map = members.map
         self.fragment_counts: frozenset[int] = frozenset()
+        self.layouts: set[StripeLayout] = set()
+        self._new_layouts: set[StripeLayout] = set()
 
     @property
     def is_running(self) -> bool:
@@ -131,6 +136,9 @@ class BlobComparison:
         """Records the shape of a blob that was added to the log after the last scan."""
         if blob_id[0] == BlobKind.CODED:
             self.fragment_counts |= {shape_of(blob_id)}
+        if layout := layout_of(blob_id):
+            self.layouts.add(layout)
+            self._new_layouts.add(layout)
 
     def record_irregular(self, blob_id: BlobId) -> None:
         """Records that this node's fragment of a blob could become a duplicate."""
@@ -163,6 +171,7 @@ class BlobComparison:
         """Starts a scan of all this node's placement groups, and cancels all other scans."""
         is_routine = is_routine and self.is_complete
         self._sweeps.clear()
+        self._new_layouts.clear()
         self._add(_FULL, self._is_holder, is_routine=is_routine)
         self._add_urgent()
 
@@ -182,9 +191,12 @@ class BlobComparison:
         if not pending:
             if sweep.scan.is_complete:
                 del self._sweeps[name]
+                if name == _FULL:
+                    self.layouts = sweep.scan.seen_layouts | self._new_layouts
                 return
             pending += sweep.scan.next_page()
             self.fragment_counts |= sweep.scan.seen_counts
+            self.layouts |= sweep.scan.seen_layouts
         while pending:
             blob_id = pending[0]
             if listing is not None and coding_of(blob_id) is None:

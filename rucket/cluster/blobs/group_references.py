@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.placement import GROUP_COUNT, group_of, shape
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.model.slot_ids import slot_count_of
+from rucket.model.slot_ids import StripeLayout, layout_of, slot_count_of
 from rucket.ports.index import KeyGrouping, Table, read_ahead
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
@@ -108,6 +108,7 @@ class GroupScan:
         position: All wanted references below this key have been returned.
         is_complete: Whether the last page has been returned.
         seen_counts: The shapes of the erasure-coded blobs seen so far.
+        seen_layouts: The layouts of those blobs.
     """
 
     def __init__(
@@ -119,6 +120,7 @@ class GroupScan:
     ) -> None:
         self.is_complete = False
         self.seen_counts: set[int] = set()
+        self.seen_layouts: set[StripeLayout] = set()
         self._index = index
         self._is_wanted = is_wanted
         self._fragment_counts = fragment_counts
@@ -147,6 +149,8 @@ class GroupScan:
             if key[0] == BlobKind.CODED:
                 fragment_count = shape_of(key)
                 self.seen_counts.add(fragment_count)
+                if layout := layout_of(key):
+                    self.seen_layouts.add(layout)
             if self._is_wanted(group_of(key), fragment_count):
                 page.append(BlobId(key))
         return page

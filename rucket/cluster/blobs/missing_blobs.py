@@ -90,6 +90,11 @@ class MissingBlobs(dict["BlobId", WantedBlob]):
             levels.setdefault(count - required_count(first), []).extend((first, *others))
         return dict(sorted(levels.items()))
 
+    def largest_gaps(self) -> tuple[int, int]:
+        """Returns the most files that one replicated blob lacks, and the same for a coded blob."""
+        counts = [wanted.file_count for each, wanted in self.items() if each[0] == BlobKind.CODED]
+        return int(len(counts) < len(self)), max(counts, default=0)
+
     def estimate_bytes(self) -> int | None:
         """Returns the bytes that this node must store, or None if a size is unknown."""
         total_bytes = 0

@@ -136,6 +136,7 @@ class ClusterRepairBacklog(RepairBacklog):
                 remaining_count=census.count(without=excluded),
                 is_affected=not unreachable.union(census.nodes).isdisjoint(excluded),
                 unreachable=tuple(sorted(unreachable)),
+                holders=tuple(map(node_of, census.fragment_numbers)),
             )
             for census in censuses
             for required in [required_count(census.blob_id)]

@@ -63,9 +63,9 @@ from rucket.model.errors import CorruptionError, LogPositionLostError, NoFreeDis
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BlobId
 from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
-from rucket.model.slot_ids import blob_of, slot_ids
+from rucket.model.slot_ids import blob_of, slot_count_of, slot_ids
 from rucket.model.work_queue import WorkQueue
-from rucket.ports.cluster import RepairProgress
+from rucket.ports.cluster import RepairGaps, RepairProgress
 from rucket.state.commands import (
     MergeVersion,
     MoveContent,
@@ -308,7 +308,8 @@ class ReplicaRepairer:
             self._removed.append(file_id)
         while self._removed:
             blob_id = blob_of(self._removed.popleft())
-            self._missing.setdefault(blob_id, WantedBlob(blob_id))
+            wanted = self._missing.setdefault(blob_id, WantedBlob(blob_id, file_count=0))
+            wanted.file_count = min(wanted.file_count + 1, slot_count_of(blob_id))
         yield from self._inspect_due(self._pending)
         yield from self._inspect_due(self._suspected)
         self._has_read_log = is_current and is_at_end
@@ -374,8 +375,16 @@ class ReplicaRepairer:
         is_counted = is_counted and not self._awaits_earlier_writes()
         placement = self._comparison.map.fingerprint if is_counted else None
         self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
+        self._ports.observer.has_gaps(None if placement is None else self._gaps(placement))
         self._reported_s = self._ports.clock.monotonic_s()
         self._ports.observer.progressed(self._progress(is_counted=is_counted))
+
+    def _gaps(self, placement: int) -> RepairGaps | None:
+        if self._has_new_losses():
+            return None
+        lost_devices, layouts = sorted(self._device_state[0]), sorted(self._comparison.layouts)
+        counts = self._missing.largest_gaps()
+        return RepairGaps(placement, *counts, tuple(lost_devices), tuple(layouts))
 
     def _has_new_losses(self) -> bool:
         """Returns whether a file or a device was lost after the current pass had started."""

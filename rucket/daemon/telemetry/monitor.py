@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from prometheus_client.registry import Collector
 
     from rucket.datadir.monitoring_files import MonitoringFiles
-    from rucket.ports.devices import DeviceView
+    from rucket.ports.devices import DeviceView, DiskView
     from rucket.service.context import ServiceContext
 
 INTERVAL_S: Final = 10.0
@@ -66,6 +66,7 @@ class Monitor:
         context: has its own threads and index connection, so that busy jobs cannot delay it.
         sources: the node's metrics, excluding device metrics.
         is_current: returns whether the index has caught up with the cluster.
+        find_disks: groups devices by their disks. This call blocks.
     """
 
     def __init__(
@@ -76,7 +77,9 @@ class Monitor:
         sources: Sequence[Collector],
         scrub_cycle_s: float,
         is_current: Callable[[], bool],
+        find_disks: Callable[[Sequence[DeviceView]], tuple[DiskView, ...]] = lambda _: (),
     ) -> None:
+        self._find_disks = find_disks
         self._context = context
         self._files = files
         self._sources = sources
@@ -161,6 +164,7 @@ class Monitor:
                 replace(each, state=UNRESPONSIVE) if each.number in numbers else each
                 for each in devices
             ),
+            disks=self._find_disks(devices),
             problems=self._watch.evaluate(readings, now_ms, self._database_error),
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.daemon.telemetry.certificates import CertificateWatch
 from rucket.daemon.telemetry.monitor import Monitor
 from rucket.daemon.telemetry.speed_probes import probe_disk, report_slow_nodes
-from rucket.datadir.monitoring_files import MonitoringFiles
+from rucket.daemon.telemetry.tolerance_watch import watch_tolerance
+from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.datadir.open_role_reader import OpenRoleReader
 from rucket.datadir.quota_reader import QuotaReader
 from rucket.datadir.usage_counter import UsageCounter
+from rucket.devices.disk_views import disk_views
 from rucket.observe.health_metrics import SpeedMetrics
 from rucket.observe.import_metrics import ImportMetrics
 from rucket.observe.metric_memory import process_metrics
@@ -20,6 +23,7 @@ from rucket.observe.quota_metrics import QuotaMetrics
 from rucket.observe.redundancy_metrics import RedundancyMetrics
 from rucket.observe.role_metrics import RoleMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.service.admin.node_queries import QUERIES_MAX
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
@@ -57,7 +61,7 @@ def start_health_probes(
     resources: JobResources,
     cluster: ClusterParts | None,
 ) -> list[Task[NoReturn]]:
-    """Starts watching the certificates, the speed of the disks and the speed of the peers."""
+    """Starts watching the certificates, the speed of the disks and peers, and the redundancy."""
     storage, clock, metrics = settings.storage, context.clock, SpeedMetrics()
     paths = dict.fromkeys(map(str, (storage.data_dir, *(each.path for each in storage.devices))))
     # Each probe has a thread of its own, and a shutdown does not wait for a disk that hangs.
@@ -67,6 +71,12 @@ def start_health_probes(
     if cluster is not None:
         name = settings.cluster.node_id
         probes.append(report_slow_nodes(tasks, name, cluster.slow_peers, metrics))
+        files = MonitoringFiles(resources.directory, clock)
+        monitoring = ClusterMonitoring(name, files, cluster.members)
+        own_threads = replace(context, tasks=resources.create_tasks(QUERIES_MAX, is_awaited=False))
+        probes.append(
+            watch_tolerance(own_threads, monitoring, settings.cluster.redundancy.fragments)
+        )
     return [tasks.spawn(probe, "health-probe") for probe in probes]
 
 
@@ -87,4 +97,5 @@ def build_monitor(
         build_metric_sources(settings),
         settings.storage.scrub.cycle_days * _SECONDS_PER_DAY,
         is_current if is_cluster else lambda: True,
+        partial(disk_views, settings),
     )

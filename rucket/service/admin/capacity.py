@@ -9,6 +9,7 @@ import msgspec
 from rucket.cluster.capacity import reencoding, usable_space
 from rucket.cluster.placement import INITIAL_POLICY, ClusterMap, agreed_policy, placement_nodes
 from rucket.ports.index import Table
+from rucket.service.admin.problems import is_fresh
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, agreed_placement, cluster_nodes
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from rucket.model.records import ClusterNode
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import Snapshot
+    from rucket.ports.monitoring import NodeStatus
     from rucket.service.context import GatewayContext
 
 
@@ -51,17 +53,29 @@ class Reencoding(msgspec.Struct, frozen=True):
 
 
 async def usable_capacity(
-    context: GatewayContext, devices: Mapping[str, Sequence[DeviceView]]
+    context: GatewayContext,
+    statuses: Mapping[str, NodeStatus | None],
+    cluster_map: ClusterMap | None = None,
 ) -> UsableCapacity | None:
-    """Returns the usable capacity, or None on a single server or if a node has not reported."""
+    """Returns the usable capacity, or None on a single server or if a node has not reported.
+
+    Args:
+        cluster_map: The placement to assume instead of the current placement.
+    """
     if context.cluster is None:
         return None
-    cluster_map, preferred = context.index.read(_cluster_map), context.fragments
-    working = {name: [it for it in found if it.state == "ok"] for name, found in devices.items()}
-    free_bytes = {name: sum(it.free_bytes for it in found) for name, found in working.items()}
+    cluster_map, preferred = cluster_map or context.index.read(read_cluster_map), context.fragments
+    disks = {
+        name: working_disks(status)
+        for name, status in statuses.items()
+        if status is not None and is_fresh(status) and status.devices
+    }
+    free_bytes = {
+        name: [sum(it.free_bytes for it in disk) for disk in found] for name, found in disks.items()
+    }
     size_bytes = {
-        name: free_bytes[name] + sum(it.used_bytes for it in found)
-        for name, found in working.items()
+        name: [sum(it.free_bytes + it.used_bytes for it in disk) for disk in found]
+        for name, found in disks.items()
     }
     total = await context.tasks.run_blocking(usable_space, cluster_map, preferred, size_bytes)
     free = await context.tasks.run_blocking(usable_space, cluster_map, preferred, free_bytes)
@@ -70,10 +84,20 @@ async def usable_capacity(
     return UsableCapacity(total.size_bytes, free.size_bytes, free.node)
 
 
+def working_disks(status: NodeStatus) -> list[list[DeviceView]]:
+    """Returns the devices that accept blobs, grouped by disk."""
+    disk_of = {number: disk.devices[0] for disk in status.disks for number in disk.devices}
+    disks: dict[int, list[DeviceView]] = {}
+    for device in status.devices:
+        if device.state == "ok":
+            disks.setdefault(disk_of.get(device.number, device.number), []).append(device)
+    return list(disks.values())
+
+
 def reencoding_for(context: GatewayContext, nodes: Sequence[ClusterNode]) -> Reencoding | None:
     """Returns what would be re-encoded if the cluster consisted of `nodes`."""
     with context.index.snapshot() as snapshot:
-        before = _cluster_map(snapshot, include_out=True)
+        before = read_cluster_map(snapshot, include_out=True)
         after = before.with_nodes(placement_nodes(nodes, include_out=True))
         layouts = reencoding(before, after, context.fragments)
         if layouts is None:
@@ -83,6 +107,7 @@ def reencoding_for(context: GatewayContext, nodes: Sequence[ClusterNode]) -> Ree
     return Reencoding(*layouts, context.fragments_from_bytes, size_bytes)
 
 
-def _cluster_map(snapshot: Snapshot, *, include_out: bool = False) -> ClusterMap:
+def read_cluster_map(snapshot: Snapshot, *, include_out: bool = False) -> ClusterMap:
+    """Returns the current placement, which by default omits the nodes that are marked out."""
     policy = agreed_policy(agreed_placement(snapshot).choice) or INITIAL_POLICY
     return ClusterMap(placement_nodes(cluster_nodes(snapshot), include_out=include_out), policy)

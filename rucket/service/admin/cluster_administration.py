@@ -257,7 +257,9 @@ async def add_node(
                 f"Node {node.name} at {node.address} already uses that port. Each node uses two "
                 "consecutive ports. Choose another port."
             )
-    new_node = ClusterNode(name, str(bind_address), may_vote=may_vote)
+    # The new node has not reported its disks yet, and probably resembles the other nodes.
+    disk_count = min((node.disk_count for node in present.values()), default=1)
+    new_node = ClusterNode(name, str(bind_address), may_vote=may_vote, disk_count=disk_count)
     share = repair_backlog.moved_share([*present.values(), new_node])
     reencoding = reencoding_for(context, [*present.values(), new_node])
     if not is_planned:

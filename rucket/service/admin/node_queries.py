@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.ports.monitoring import Monitoring
-    from rucket.service.context import GatewayContext
+    from rucket.service.context import GatewayContext, ServiceContext
 
 T = TypeVar("T")
 
 WAIT_S_MAX: Final = 5.0
-_CONCURRENCY: Final = 4
+QUERIES_MAX: Final = 4
 """The limit on concurrent queries.
 
 Client requests use the same threads, so unresponsive nodes must not occupy all of them.
@@ -36,7 +36,7 @@ def monitoring_of(context: GatewayContext) -> Monitoring:
 
 
 async def query_nodes(
-    context: GatewayContext, nodes: Sequence[str], query: Callable[[str], T]
+    context: ServiceContext, nodes: Sequence[str], query: Callable[[str], T]
 ) -> dict[str, T]:
     """Runs a blocking query for each node, and omits the nodes that do not respond in time."""
     tasks, responses = context.tasks, {}
@@ -48,5 +48,5 @@ async def query_nodes(
             with suppress(DeviceError, TimeoutError):
                 responses[node] = await tasks.within(remaining_s, tasks.run_blocking(query, node))
 
-    await for_each_concurrently(tasks, nodes, request, _CONCURRENCY)
+    await for_each_concurrently(tasks, nodes, request, QUERIES_MAX)
     return responses

@@ -1,4 +1,4 @@
-"""Decides whether nodes can be stopped or destroyed, based on actual redundancy and quorum.
+"""Decides whether nodes or disks can be stopped or destroyed, based on redundancy and quorum.
 
 The result is valid only at the time of the check. It does not prevent other nodes from being
 stopped afterwards.
@@ -9,15 +9,15 @@ Source: Ceph's ``osd ok-to-stop`` and ``osd safe-to-destroy``.
 from __future__ import annotations
 
 import enum
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.cluster.tolerance import Tolerance  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.errors import LogPositionLostError, NoSuchNode, OperatingError
 from rucket.model.health import Health
 from rucket.model.records import NodeState
-from rucket.ports.cluster import UNREACHABLE
+from rucket.ports.cluster import UNREACHABLE, VOTING_ROLES
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.service.admin.redundancy_survey import (
     AffectedObject,
@@ -39,7 +39,10 @@ if TYPE_CHECKING:
 EXAMPLE_COUNT_MAX: Final = 10
 _BARRIER_S_MAX: Final = 10.0
 _DEFAULT_REPLICA_COUNT: Final = 3
-_VOTING_ROLES: Final = ("leader", "follower")
+_NO_SPARE_BY_DESIGN: Final = (
+    "These blobs have full redundancy and would stay readable, so repair cannot change this "
+    "result. One more failure would destroy them until they have been rebuilt."
+)
 
 
 @enum.unique
@@ -58,6 +61,9 @@ class Verdict(msgspec.Struct, frozen=True):
         reasons: The reasons why the action is unsafe. Empty if it is safe.
         checked_blobs: The number of blobs examined. The check stops at the first problem.
         objects: A sample of the objects at risk.
+        devices: The devices that were checked, each as ``NODE:NUMBER``.
+        notes: What else the check had to include, because it shares a disk with a device.
+        tolerance: What the cluster can lose now, before the action.
     """
 
     nodes: tuple[str, ...]
@@ -65,10 +71,21 @@ class Verdict(msgspec.Struct, frozen=True):
     reasons: tuple[str, ...] = ()
     checked_blobs: int = 0
     objects: tuple[AffectedObject, ...] = ()
+    devices: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    tolerance: Tolerance | None = None
 
 
-async def check_nodes(context: GatewayContext, names: Collection[str], check: Check) -> Verdict:
+async def check_nodes(
+    context: GatewayContext,
+    names: Collection[str],
+    check: Check,
+    disk_counts: Mapping[str, int] | None = None,
+) -> Verdict:
     """Checks whether the cluster can tolerate the absence of all these nodes at once.
+
+    Args:
+        disk_counts: The number of working disks that each of some other nodes loses as well.
 
     Raises:
         NoSuchNode: one of the nodes has never been a member of the cluster.
@@ -81,24 +98,64 @@ async def check_nodes(context: GatewayContext, names: Collection[str], check: Ch
     if reasons := await _missing_quorum(context, names, writable):
         return Verdict(names, is_safe=False, reasons=reasons)
     available = _available_nodes(context)
-    found, reasons = await _survey_all(context, names, check)
+    writable_disks = _writable_disks(context)
+    found, reasons = await _survey_all(context, names, check, disk_counts or {})
+    found = msgspec.structs.replace(
+        found, findings=tuple(without_disks(each, disk_counts or {}) for each in found.findings)
+    )
     # A node may have failed during the survey, after its replicas and fragments were counted.
     still_writable = await _writable_nodes(context)
     reasons = reasons or await _missing_quorum(context, names, still_writable)
     failed = (available - _available_nodes(context)) | ((available & writable) - still_writable)
     if not reasons and (others := sorted(failed - set(names))):
         reasons = (f"{', '.join(others)} became unavailable during the check. Check again.",)
+    weakened = {
+        name
+        for name, count in _writable_disks(context).items()
+        if count < writable_disks.get(name, 0)
+    }
+    if not reasons and (others := sorted(weakened - set(names))):
+        reasons = (
+            f"A disk of {', '.join(others)} became unavailable during the check. Check again.",
+        )
     objects = await affected_objects(context, found.findings[:EXAMPLE_COUNT_MAX])
     if found.findings:
         down = sorted({name for blob in found.findings for name in blob.unreachable} - set(names))
-        remedy = f"Start {', '.join(down)}" if down else "Name fewer nodes"
+        remedy = (
+            f"Start {', '.join(down)}"
+            if down
+            else "Name fewer nodes" + " or devices" * bool(disk_counts)
+        )
         reason = (
             f"At least {len(found.findings)} of the stored blobs {check.value}. {remedy} or wait "
             "for repair, and then check again."
         )
         reasons += (reason,)
+        if check is Check.DESTROY and all(map(_is_complete_but_readable, found.findings)):
+            reasons += (_NO_SPARE_BY_DESIGN,)
     examples = tuple(objects[:EXAMPLE_COUNT_MAX])
     return Verdict(names, not reasons, reasons, found.checked_count, examples)
+
+
+def _is_complete_but_readable(blob: BlobRedundancy) -> bool:
+    return blob.present_count >= blob.target_count and blob.remaining_count >= blob.required_count
+
+
+def _writable_disks(context: GatewayContext) -> dict[str, int]:
+    return {node.name: node.writable_disk_count for node in context.index.read(cluster_nodes)}
+
+
+def without_disks(blob: BlobRedundancy, disk_counts: Mapping[str, int]) -> BlobRedundancy:
+    """Deducts the files that some disks of each node may hold.
+
+    A disk holds at most one file of a blob that counts. The nodes do not report which disk that is,
+    so each of the disks is assumed to hold a file.
+    """
+    if disk_counts.keys().isdisjoint((*blob.holders, *blob.unreachable)):
+        return blob
+    lost_count = sum(min(count, blob.holders.count(name)) for name, count in disk_counts.items())
+    remaining_count = max(0, blob.remaining_count - lost_count)
+    return msgspec.structs.replace(blob, remaining_count=remaining_count, is_affected=True)
 
 
 async def _catch_up(context: GatewayContext) -> tuple[str, ...]:
@@ -115,16 +172,19 @@ async def _catch_up(context: GatewayContext) -> tuple[str, ...]:
 
 
 async def _survey_all(
-    context: GatewayContext, names: Collection[str], check: Check
+    context: GatewayContext, names: Collection[str], check: Check, disk_counts: Mapping[str, int]
 ) -> tuple[Survey, tuple[str, ...]]:
     """Searches for a blob at risk, first in the index and then among the blobs added meanwhile.
 
     Also returns the reason if the search is inconclusive.
     """
-    is_finding = partial(is_at_risk, check=check)
+
+    def is_finding(blob: BlobRedundancy) -> bool:
+        return is_at_risk(without_disks(blob, disk_counts), check)
+
     position, _ = context.index.read(applied_position)
     if check is Check.STOP:
-        scanned = await survey_for_stop(context, is_finding, names)
+        scanned = await survey_for_stop(context, is_finding, names, disk_counts.keys())
     else:  # Destroying a node loses data, so each blob must have been opened just now.
         scanned = await survey(context, is_finding, 1, excluded=names)
     if scanned.findings:
@@ -247,12 +307,11 @@ def _mark_failed_nodes(view: ClusterView, health: Mapping[str, str]) -> ClusterV
 
 
 def _missing_raft_quorum(view: ClusterView, names: Collection[str], gone: Collection[str]) -> str:
-    # In a cluster without designated voters, a majority of all nodes is needed.
-    voters = [member for member in view.members if member.is_voter] or view.members
+    voters = view.voters
     remaining_voters = [member for member in voters if member.name not in names]
     # A voter that has lost its Raft log is reachable as a learner, and cannot vote.
     voting = [
-        each for each in remaining_voters if each.role in _VOTING_ROLES and each.name not in gone
+        each for each in remaining_voters if each.role in VOTING_ROLES and each.name not in gone
     ]
     majority = len(voters) // 2 + 1
     if len(voting) >= majority:

@@ -7,16 +7,16 @@ reported as healthy only if its health has been confirmed.
 from __future__ import annotations
 
 import enum
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import OperatingError
+from rucket.cluster.tolerance import Tolerance  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE
 from rucket.ports.monitoring import NodeStatus, Severity
 from rucket.service.admin.capacity import UsableCapacity, usable_capacity
+from rucket.service.admin.failure_tolerance import cluster_view, current_tolerance
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
 _NO_QUORUM: Final = "The node has no quorum and cannot serve requests."
 _NO_DATABASE: Final = "The metadata database is unavailable."
-_VIEW_WAIT_S_MAX: Final = 3.0
 _COUNTING: Final = "The node has started, and is checking whether it has all of its data."
 _REBUILDING: Final = "The node is rebuilding missing replicas or fragments."
 _BROKEN_STREAM_STATES: Final = frozenset({"unreachable", "refused"})
@@ -101,6 +100,7 @@ class Overview(msgspec.Struct, frozen=True):
         target_lag_s: The bucket replication lag of each target.
         usable: What the cluster can store, or None on a single server or if that is unknown.
         database_error: Why the metadata database fails this node's reads or commits, if it does.
+        tolerance: What the cluster can still lose, or None on a single server or if unknown.
     """
 
     region: str
@@ -118,6 +118,7 @@ class Overview(msgspec.Struct, frozen=True):
     problems: tuple[Problem, ...]
     usable: UsableCapacity | None = None
     database_error: str = ""
+    tolerance: Tolerance | None = None
 
 
 async def get_overview(context: GatewayContext) -> Overview:
@@ -132,7 +133,7 @@ async def get_overview(context: GatewayContext) -> Overview:
     names = [local_node, *sorted({*peers, *(known if is_cluster else ())} - {local_node})]
     statuses = await query_nodes(context, names, monitoring.status)
     problems = combine_problems(names, statuses)
-    view = await _cluster_view(context)
+    view = await cluster_view(context)
     members = {} if view is None else {each.name: each for each in view.members}
     has_quorum = not is_cluster or (view is not None and _has_quorum(view))
     database = None if view is None else view.database
@@ -165,16 +166,10 @@ async def get_overview(context: GatewayContext) -> Overview:
         regions=regions,
         target_lag_s=lags,
         problems=problems,
-        usable=await usable_capacity(context, {it.name: it.devices for it in nodes if it.devices}),
+        usable=await usable_capacity(context, statuses),
         database_error=database_error,
+        tolerance=None if view is None else await current_tolerance(context, statuses),
     )
-
-
-async def _cluster_view(context: GatewayContext) -> ClusterView | None:
-    if context.cluster is not None:
-        with suppress(OperatingError, TimeoutError):  # The node process is restarting.
-            return await context.tasks.within(_VIEW_WAIT_S_MAX, context.cluster.view())
-    return None
 
 
 def _has_quorum(view: ClusterView) -> bool:

@@ -121,12 +121,15 @@ async def survey(
 
 
 async def survey_for_stop(
-    context: GatewayContext, is_finding: Callable[[BlobRedundancy], bool], excluded: Collection[str]
+    context: GatewayContext,
+    is_finding: Callable[[BlobRedundancy], bool],
+    excluded: Collection[str],
+    weakened: Collection[str] = (),
 ) -> Survey:
     """Like `survey`, but much faster, and ends at the first findings.
 
     Packed blobs are checked by segment. `is_finding` must not select a replicated blob that a node
-    outside `excluded` holds.
+    outside `excluded` and `weakened` holds.
     """
     findings: list[BlobRedundancy] = []
     checked_count, position = 0, b""
@@ -144,7 +147,9 @@ async def survey_for_stop(
         if not rows:
             return Survey((), checked_count, None)
         position = rows[-1][0] + b"\0"
-        rest = await _without_held(context, [BlobId(key) for key, _ in rows], excluded)
+        rest = await _without_held(
+            context, [BlobId(key) for key, _ in rows], {*excluded, *weakened}
+        )
         checked_count += len(rows) - len(rest)
         batches = (rest[at : at + _BLOBS_PER_BATCH] for at in range(0, len(rest), _BLOBS_PER_BATCH))
         await for_each_concurrently(context.tasks, batches, examine, _CONCURRENT_BATCHES_MAX)

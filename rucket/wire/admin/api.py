@@ -29,9 +29,12 @@ from rucket.service.admin import (
     job_administration,
     master_keys,
 )
+from rucket.service.admin.device_safety import check_targets
+from rucket.service.admin.failure_tolerance import current_tolerance
+from rucket.service.admin.layout_plan import plan_layout
 from rucket.service.admin.machine_devices import list_machine_devices
 from rucket.service.admin.name_search import search_account_names
-from rucket.service.admin.node_safety import Check, check_nodes
+from rucket.service.admin.node_safety import Check
 from rucket.service.admin.object_location import locate_object
 from rucket.service.admin.redundancy_survey import find_lost_objects
 from rucket.service.admin.upgrades import finish_upgrade, get_upgrade
@@ -142,6 +145,7 @@ class AdminApi:
                 Route("/_cluster/ok-to-stop", self._ok_to_stop, methods=["GET"]),
                 Route("/_cluster/safe-to-destroy", self._safe_to_destroy, methods=["GET"]),
                 Route("/_cluster/lost-objects", self._lost_objects, methods=["GET"]),
+                Route("/_cluster/layout", self._layout, methods=["GET"]),
                 *AccountApi(context).routes(),
                 *EventAdmin(context).routes(),
                 *GeoAdmin(context).routes(),
@@ -227,7 +231,13 @@ class AdminApi:
                 {**msgspec.structs.asdict(node), "left": _backlog_object(node.work)}
                 for node in nodes
             ]
-            return json_response({"nodes": node_objects, "placement": placement})
+            return json_response(
+                {
+                    "nodes": node_objects,
+                    "placement": placement,
+                    "tolerance": await current_tolerance(self._context),
+                }
+            )
         payload = decode_document(await request.body(), _AddNode)
         change = await cluster_administration.add_node(
             self._context,
@@ -296,7 +306,11 @@ class AdminApi:
         names = ",".join(request.query_params.getlist("nodes")).split(",")
         if not all(names):
             raise InvalidArgument("Specify the nodes to check, for example ?nodes=node-1,node-2.")
-        return json_response(await check_nodes(self._context, names, check))
+        return json_response(await check_targets(self._context, names, check))
+
+    async def _layout(self, request: Request) -> Response:
+        unit = request.query_params.get("fragments_per", "")
+        return json_response(await plan_layout(self._context, unit))
 
     async def _lost_objects(self, request: Request) -> Response:
         cluster_administration.cluster_of(self._context)

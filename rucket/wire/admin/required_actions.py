@@ -84,6 +84,7 @@ _TABLE: Final = """
     GET     /_cluster/ok-to-stop                                  CheckOkToStop
     GET     /_cluster/safe-to-destroy                             CheckSafeToDestroy
     GET     /_cluster/lost-objects                                ListLostObjects
+    GET     /_cluster/layout                                      GetLayoutPlan
     GET     /_geo/status                                          GetRegionStatus
     GET     /_geo/verify                                          GetRegionComparison
     POST    /_geo/verify                                          CompareRegions

@@ -112,6 +112,9 @@ class Keeping:
         self.missing = blob_count, size_bytes
         self.is_counted = counted_placement == self.members.map.fingerprint
 
+    def has_gaps(self, gaps) -> None:
+        self.gaps = gaps
+
     def progressed(self, progress) -> None:
         self.progress = progress
 

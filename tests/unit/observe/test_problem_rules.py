@@ -69,6 +69,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "NodeClockWrong": [("cluster_clock_deviation_seconds", 0.5, -0.6)],
     "ConnectionsRefused": [("cluster_refused_connections_total", 0, 1)],
     "ReplicasMissing": [("repair_missing_blobs", 0, 1)],
+    "RedundancyExhausted": [("cluster_redundancy_exhausted", 0, 1)],
     "FragmentsUnfit": [("repair_unfit_blobs", 0, 1)],
     "BlobsLost": [("repair_unrecoverable_blobs", 0, 1)],
     "RegionBehind": [("replication_lag_seconds", 300, 301)],

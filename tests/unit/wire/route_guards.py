@@ -62,6 +62,7 @@ GET /_cluster/objects?bucket=data&key=k                        admin:GetObjectLo
 GET /_cluster/ok-to-stop                                       admin:CheckOkToStop
 GET /_cluster/safe-to-destroy                                  admin:CheckSafeToDestroy
 GET /_cluster/lost-objects                                     admin:ListLostObjects
+GET /_cluster/layout                                           admin:GetLayoutPlan
 GET /_geo/status                                               admin:GetRegionStatus
 GET /_geo/verify                                               admin:GetRegionComparison
 POST /_geo/verify                                              admin:CompareRegions

@@ -322,3 +322,17 @@ def test_a_cluster_converts_its_blobs_and_converts_them_back(tmp_path):
         assert store.census(store.live_blob()).count() == 3
         assert read(store.cluster.blobs[2], store.live_blob()) == DATA
         wait_until(lambda: store.census(coded).count() == 0, description="garbage collection")
+
+
+def test_repair_reports_how_many_fragments_of_one_blob_its_node_lacks(store):
+    store.put()
+    store.repair()
+    keeper = store.keepers[1]
+    assert (keeper.gaps.fragment_count, keeper.gaps.layouts) == (0, ((8, 4, 4),))
+
+    store.unmount(1, 0)
+    store.unmount(1, 3)
+    store.repair()
+
+    assert (keeper.gaps.fragment_count, keeper.gaps.replica_count) == (2, 0)
+    assert keeper.gaps.lost_devices == (0, 3)

@@ -15,6 +15,7 @@ from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
 from rucket.observe.metric_directory import DIRECTORY
 from rucket.observe.metric_memory import process_metrics
+from rucket.ports.cluster import NodeReport
 from rucket.ports.monitoring import RANGES, BucketSize, Monitoring, NodeStatus, Sample
 from rucket.store.history.bucket_size_files import BucketSizeFiles
 from rucket.store.history.sample_files import SampleFiles
@@ -27,6 +28,11 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 T = TypeVar("T")
+
+# msgspec analyzes a type on first use, and crashes if another thread decodes that type meanwhile.
+# Several threads query the nodes at once, so the analysis must happen here.
+for _kind in (NodeStatus, NodeReport, Sample, BucketSize):
+    msgspec.json.Decoder(_kind)
 
 
 class MonitoringFiles:

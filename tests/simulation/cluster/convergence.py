@@ -64,6 +64,8 @@ def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
             wanted = sum(coding)
         elif coding is not None:
             tolerable = coding[0] + min(_SPARE_COUNT_MIN, copy_count - 1)
+            if slot_count_of(blob_id) > 1 and len(usable) < copy_count:
+                tolerable = coding[0]  # The node is never marked out, so nothing is re-encoded.
             slot_count = sum(
                 min(checker.nodes[name].disk_count, slot_count_of(blob_id)) for name in usable
             )

@@ -584,7 +584,8 @@ def open_node_devices(
             by_number[number].reset()
             usable.add(paths[number])
             capacity_bytes = _capacity_bytes(disk, paths[number]) if has_peers else 1
-            keys = device_disks(sorted(usable), storage, host)
+            mounted = [path for path in sorted(usable) if _has_identity(disk, path)]
+            keys = device_disks(mounted, storage, host)
             node_blobs.device_returned(number, capacity_bytes, keys)
             note_replacements(read_registry(disk, directory.devices))
 
@@ -600,6 +601,15 @@ def open_node_devices(
         draining,
         replaced,
     )
+
+
+def _has_identity(disk: Disk, path: str) -> bool:
+    """Returns whether a path leads to a device, and not to the directory below its mount point."""
+    try:
+        disk.modified_ms(posixpath.join(path, IDENTITY_NAME))
+    except (DeviceError, FileNotFoundError):
+        return False
+    return True
 
 
 def _capacity_bytes(disk: Disk, path: str) -> int:

@@ -243,9 +243,14 @@ class NodeBlobs(Blobs):
         return self._has_replicas
 
     def device_returned(self, number: int, capacity_bytes: int, disks: Mapping[str, str]) -> None:
-        """Records the size of a device that has come back, and the current disk key by path."""
+        """Records the size of a device that has come back, and the current disk key by path.
+
+        The devices that `disks` omits stay grouped as before. They get new keys, because the kernel
+        may have given the name of a lost disk to another disk.
+        """
+        lost_keys = {each.disk: f"device {key}" for key, each in self._devices.items()}
         devices = {
-            key: replace(each, disk=disks.get(each.path, each.disk))
+            key: replace(each, disk=disks.get(each.path, lost_keys[each.disk]))
             for key, each in self._devices.items()
         }
         devices[number] = replace(devices[number], capacity_bytes=capacity_bytes)

@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -89,6 +90,28 @@ def test_a_replica_is_not_written_below_a_mount_point_before_the_loss_is_noticed
     with pytest.raises(DeviceUnavailableError):
         node.blobs.create_replica(new_file_blob_id(7, SYSTEM_HOST.random), 10)
     assert list(node.path.iterdir()) == []
+
+
+def test_lost_disks_stay_separate_disks_when_another_disk_returns(tmp_path):
+    """A lower count would make the cluster re-encode all of its large objects."""
+    paths = [tmp_path / name for name in "abcd"]
+    names = dict(zip(map(str, paths), ["sdb", "sdc", "sdd", "sde"], strict=True))
+    host = replace(SYSTEM_HOST, disk_keys=lambda asked: {it: names.get(it, "sda") for it in asked})
+    storage = StorageSettings(data_dir=tmp_path / "data", devices=[{"path": it} for it in paths])
+    prepare_node_devices(storage)
+    monitor = DeviceRecovery(storage.directory)
+    with closing(open_node_devices(storage.directory, storage, host=host)) as devices:
+        for path in paths[:3]:
+            path.rename(path.with_suffix(".out"))
+            del names[str(path)]
+        assert devices.blobs.lost_devices() == {1, 2, 3}
+
+        paths[2].with_suffix(".out").rename(paths[2])
+        names[str(paths[2])] = "sdb"  # The kernel reuses the first free name.
+        monitor.check(3, replaces=False)
+
+        assert devices.blobs.lost_devices() == {1, 2}
+        assert devices.blobs.disk_counts().total == 4
 
 
 def test_a_disk_is_used_again_each_time_it_returns(node):

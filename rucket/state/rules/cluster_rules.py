@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import NoSuchNode, RegionNeedsNode
-from rucket.model.feature_versions import JOINING_VERSION
+from rucket.model.feature_versions import JOINING_VERSION, SLOTS_VERSION
 from rucket.model.records import AgreedPlacement, ClusterNode, NodeState
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
@@ -141,9 +141,17 @@ def _update_agreed_placement(stored: AgreedPlacement, transaction: Transaction) 
 
 
 def forget_cluster(hlc: int, transaction: Transaction) -> Outcome:
-    """Removes all rows that describe the cluster."""
+    """Removes the rows that describe the cluster, except for the agreed placement.
+
+    The blobs keep their layout. If the placement were lost, a cluster that is formed again would
+    count as new, and would re-encode its blobs although no operator has asked for that.
+    """
     for node in cluster_nodes(transaction):
         transaction.delete(Table.REGION_NODES, node.name.encode())
-    transaction.delete(Table.META, PLACEMENT)
+    choice = agreed_placement(transaction).choice
+    if choice is not None and cluster_version(transaction) >= SLOTS_VERSION:
+        transaction.put(Table.META, PLACEMENT, AGREED_PLACEMENT.encode(AgreedPlacement(choice)))
+    else:
+        transaction.delete(Table.META, PLACEMENT)
     transaction.delete(Table.META, REBALANCE_PAUSED)
     return Committed(hlc)

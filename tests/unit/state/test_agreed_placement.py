@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from rucket.model.feature_versions import SLOTS_VERSION
 from rucket.model.records import AgreedPlacement, NodeState, PlacementChoice
-from rucket.state.commands import ChangeClusterNode, DeclarePlacement, ForgetCluster
+from rucket.state.commands import (
+    ChangeClusterNode,
+    DeclarePlacement,
+    ForgetCluster,
+    RaiseClusterVersion,
+)
 from rucket.state.rows import agreed_placement
 from tests.unit.state.applied_log import AppliedLog
 
@@ -69,3 +75,16 @@ def test_nothing_is_left_of_it_when_a_region_ends() -> None:
     cluster.declare(TWO, "a")
     cluster.log.committed(ForgetCluster(cluster.log.new_id()))
     assert cluster.placement == AgreedPlacement()
+
+
+def test_a_cluster_that_is_formed_again_starts_with_its_previous_placement() -> None:
+    cluster = _Cluster("abc")
+    cluster.log.committed(RaiseClusterVersion(cluster.log.new_id(), SLOTS_VERSION))
+    cluster.declare(TWO, "abc")
+
+    cluster.log.committed(ForgetCluster(cluster.log.new_id()))
+    assert cluster.placement == AgreedPlacement(TWO)
+
+    cluster.change("d", NodeState.MEMBER)
+    cluster.declare(THREE, "d")
+    assert cluster.placement.choice == THREE

@@ -116,6 +116,13 @@ def test_recovery_leaves_no_checkpoint_that_could_replace_later_writes(recovered
     assert DISK.list_directory(recovered.directory.incoming_snapshot) == []
 
 
+def test_recovery_asks_for_the_other_nodes_while_any_blob_is_erasure_coded(recovered):
+    """The agreed placement does not show this during a conversion back to replicas."""
+    record_lost_data(DISK, recovered.directory.raft_log)
+
+    assert leave_cluster(recovered.data_dir, is_confirmed=False).has_only_share
+
+
 def test_a_single_server_does_not_read_a_fragment_as_a_blob(recovered):
     blobs = open_node_devices(recovered.directory, recovered).blobs
 

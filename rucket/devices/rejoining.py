@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket import removal
 from rucket.devices.previous_node import read_owner
+from rucket.model.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.state.rows import BUCKET
 from rucket.store.blobs.device_preparation import read_registry
@@ -125,7 +126,7 @@ class DeviceOwnership:
         after: BlobId | None = None
         while page := await self._on_device(number, blobs.list_ids, after, _PAGE_SIZE):
             after = page[-1][0]
-            blob_ids = [blob_id for blob_id, _ in page]
+            blob_ids = [blob_of(file_id) for file_id, _ in page]
             if len(await self._context.index.query(removal.filter_unknown, blob_ids)) < len(page):
                 return True
         return None if after is None else False

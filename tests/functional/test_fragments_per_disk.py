@@ -68,6 +68,25 @@ def test_a_new_cluster_survives_a_node_or_four_disks(tmp_path):
         check_all(cluster, NAMES[1])
 
 
+def test_a_node_rejoins_with_devices_that_hold_only_fragments_and_no_owner_record(tmp_path):
+    cluster = cluster_in(tmp_path)
+    server = cluster.servers[NAMES[1]]
+    with ExitStack() as stack:
+        cluster.start(stack)
+        cluster.client(NAMES[0]).create_bucket(Bucket="kept")
+        wait_until(lambda: write_all(cluster) or layouts(cluster) == {"8+4"}, "8+4 is used")
+        wait_until(lambda: fragment_counts(tmp_path) == {len(BODIES)}, "garbage is collected")
+        server.stop()
+        shutil.rmtree(server.data_dir)
+        for path in tmp_path.glob(f"{NAMES[1]}-disk-*/owner.json"):
+            path.unlink()
+
+        server.start()
+
+        cluster.await_stored(NAMES[0], "kept", next(iter(BODIES)))
+        assert "knows none of its blobs" not in server.log_tail(200)
+
+
 def test_an_existing_cluster_converts_on_request_and_back(tmp_path):
     cluster = cluster_in(tmp_path, fragments_per="node", out_after_s=5.0)
 

@@ -74,7 +74,11 @@ class SlotDisks:
                 yield number
 
     def is_free(self, number: int, file_id: BlobId) -> bool:
-        """Returns whether no other slot of the blob counts on a device's disk."""
+        """Returns whether no other slot of the blob counts on a device's disk.
+
+        A node that has given up a disk may have slots without a home. Placement no longer uses such
+        a slot, but its file stays until the other slots are filled, so it must not block them.
+        """
         devices, disk = self._devices, self._devices.disk_of(number)
         is_empty = not any(
             devices.has_file(each, other_id)
@@ -83,7 +87,9 @@ class SlotDisks:
             for other_id in slot_ids(file_id)
             if other_id != file_id
         )
-        return is_empty or self._owners(file_id).get(disk, file_id) == file_id
+        if is_empty or (owner := self._owners(file_id).get(disk, file_id)) == file_id:
+            return True
+        return (slot_of(file_id) or 0) < len(self._homes(file_id)[0]) <= (slot_of(owner) or 0)
 
     def _owners(self, file_id: BlobId) -> dict[str, BlobId]:
         """Returns the file that counts on each disk. A file at its home has priority."""

@@ -11,14 +11,17 @@ from rucket.cluster.blobs.repair_backlog import locate_blobs
 from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.placement import Policy
+from rucket.disk.os_disk import OsDisk
 from rucket.jobs.blob_scrubbing import HeldBlobs, scrub_blobs
 from rucket.model.errors import NoFreeDiskError, OverloadedError, WriteQuorumError
 from rucket.model.scrub_cursor import ScrubCursor
 from rucket.model.slot_ids import blob_of, slot_ids
 from rucket.ports.index import Table
 from rucket.ports.replicas import DiskUsage
+from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.device_flags import DeviceFlag
+from rucket.store.blobs.node_blobs import NodeBlobs
 from tests.support.polling import wait_until
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import damage, read, running_cluster, write
@@ -75,6 +78,14 @@ class Store:
         node = self.nodes[node_number]
         node.disks[disk_number].rename(node.directory / f"unmounted-{disk_number}")
         assert disk_number in node.own.lost_devices()
+
+    def forget(self, node_number, disk_number):
+        """Removes a disk for good, as a restart does after `rucket admin device forget`."""
+        self.unmount(node_number, disk_number)
+        node = self.nodes[node_number]
+        devices = [each for each in node.own._devices.values() if each.number != disk_number]
+        ports = OsDisk(), node.marks, SystemRandom(), SystemClock()
+        NodeBlobs.__init__(node.own, devices, *ports, has_replicas=True)
 
     def mount(self, node_number, disk_number, *, is_empty):
         node = self.nodes[node_number]
@@ -289,6 +300,20 @@ def test_a_new_node_takes_one_fragment_from_each_node(tmp_path):
         assert list(map(sum, store.file_counts(blob_id))) == [3] * 4
         assert store.census(blob_id).count() == 12
         assert read(store.cluster.blobs[3], blob_id) == DATA
+
+
+def test_a_surplus_slot_does_not_block_the_repair_of_a_node_with_fewer_disks(tmp_path):
+    with running_store(tmp_path, spare_node_count=1) as store:
+        blob_id, own = store.put(), store.nodes[1].own
+        store.forget(1, own.holder_of(slot_ids(blob_id)[0]))
+
+        store.publish(4)
+        store.repair()
+        store.repair()
+
+        assert [keeper.missing[0] for keeper in store.keepers] == [0] * 4
+        assert sorted(store.file_counts(blob_id)[1]) == [0, 1, 1, 1]
+        assert store.census(blob_id).count() == 12
 
 
 def test_a_cluster_converts_its_blobs_and_converts_them_back(tmp_path):

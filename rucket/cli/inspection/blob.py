@@ -16,6 +16,7 @@ from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.model.slot_ids import slot_ids
 from rucket.store.blobs.blob_file_inspection import BlobInspection, inspect_blob
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.mirrors.mirror_inspection import inspect_mirrored_blob
@@ -55,6 +56,11 @@ def _find(blob: str, data_dir: Path | None) -> tuple[dict[str, object], bool]:
         blob_id = BlobId(b"")
     if len(blob_id) != ID_SIZE_BYTES:
         raise ConfigurationError(f"{blob} is neither a file nor a blob ID (32 hexadecimal digits)")
+    if blob_id not in (file_ids := slot_ids(blob_id)):
+        raise ConfigurationError(
+            f"a node stores each fragment of blob {blob} under its own ID. Inspect one of these "
+            f"IDs: {', '.join(each.hex() for each in file_ids)}"
+        )
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
     devices = open_node_devices(directory, opens_fragments=True)
     number = devices.blobs.holder_of(blob_id)

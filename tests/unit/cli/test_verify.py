@@ -11,7 +11,10 @@ import pytest
 
 from rucket.datadir.access import prepare_data_directory
 from rucket.devices.node_devices import open_device
+from rucket.model.slot_ids import slot_ids
+from rucket.store.blobs.blob_ids import new_coded_blob_id
 from tests.storage.bitrot.image import SECRET, Image, flipped, make_image
+from tests.unit.fakes import FakeRandom
 
 if TYPE_CHECKING:
     from rucket.model.names import BlobId
@@ -273,6 +276,20 @@ def test_verify_looks_at_segments_and_maps(command_line: CommandLine, data_dir: 
     assert json.loads(clean.output)["figures"]["segments"]["segments"] == 1
     assert json.loads(clean.output)["figures"]["blobs"]["orphans"] == 2
     assert "the file is not a relocation map" in damaged.output
+
+
+def test_inspect_blob_names_the_files_of_a_blob_with_several_slots(
+    command_line: CommandLine, data_dir: Path
+) -> None:
+    blob_id = new_coded_blob_id(0, 8, 4, FakeRandom(), 4)
+    file_id = slot_ids(blob_id)[1]
+    open_device(0, str(data_dir / "blobs")).store_replicas([(file_id, b"fragment")])
+
+    of_blob = command_line.run("inspect", "blob", blob_id.hex(), "-d", str(data_dir))
+    of_file = command_line.run("inspect", "blob", file_id.hex(), "-d", str(data_dir))
+
+    assert file_id.hex() in of_blob.errors
+    assert of_file.exit_code == 0
 
 
 def test_inspect_blob_verifies_every_block(

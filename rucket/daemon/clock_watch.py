@@ -54,10 +54,10 @@ def trusted_time_file(directory: DataDirectory) -> RunFile[int]:
     return RunFile(directory.trusted_time, int, 0, directory.disk, is_durable=True)
 
 
-def start_guard(clock: GuardedClock, file: RunFile[int]) -> None:
-    """Starts from the stored time. Without a stored time, the system clock is trusted."""
-    stored_ms = file.read()
-    clock.start(stored_ms if 0 < stored_ms < _TIME_MS_MAX else clock.system.wall_ms())
+def start_guard(clock: GuardedClock, *files: RunFile[int]) -> None:
+    """Starts from the latest stored time. Without a stored time, the system clock is trusted."""
+    stored_ms = [time_ms for file in files if 0 < (time_ms := file.read()) < _TIME_MS_MAX]
+    clock.start(max(stored_ms, default=clock.system.wall_ms()))
 
 
 def confirm_by_clients(clock: GuardedClock, tasks: Tasks, application: Application) -> Application:
@@ -183,7 +183,10 @@ class ClockWatch:
         while self._asking and clock.monotonic_s() < deadline_s:
             await self._tasks.sleep(_VERDICT_POLL_S)
         regions = [round(each + clock.monotonic_s() * 1000) for each in self._origins_ms.values()]
-        if deviation_ms is None:
+        # The other nodes of one machine always agree, because they read the same system clock.
+        if deviation_ms is None or (
+            self._context.settings.is_machine_node and deviation_ms < JUMP_MS_MIN
+        ):
             return [regions]
         nodes = [clock.system.wall_ms() - deviation_ms]
         return [nodes, regions] if deviation_ms >= JUMP_MS_MIN else [regions, nodes]

@@ -74,7 +74,8 @@ def run_server(
         mark_takeover(settings.storage.data_dir)
         register_master_key(settings)
         write_members(settings)
-        start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))
+        if not SIBLINGS.exist:  # The nodes of one machine share its supervisor's clock.
+            start_guard(GUARDED_CLOCK, trusted_time_file(settings.storage.directory))
 
         def announce() -> None:
             _log.info(

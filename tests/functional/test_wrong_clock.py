@@ -9,6 +9,7 @@ import pytest
 from rucket.runtime.system import SystemClock
 from tests.support.clients import client_of
 from tests.support.forked_rucket import run_rucket
+from tests.support.machine import machine_on
 from tests.support.polling import wait_until
 from tests.support.regions import NAMES, Regions, rucket_output
 from tests.support.server import ROOT, RucketProcess
@@ -42,22 +43,29 @@ def _problems(server):
     return run_rucket("admin", "problems", "-e", server.endpoint, environment=environment).stdout
 
 
-def _gauge(server, name):
+def _gauge(server, name, job=""):
     lines = [line for line in server.metrics().splitlines() if line.startswith(name)]
+    lines = [line for line in lines if not job or f'job="{job}"' in line]
     return max((float(line.split()[-1]) for line in lines), default=0)
 
 
-def test_a_boot_in_the_future_expires_nothing(tmp_path):
-    settings = {"storage": {"lifecycle": {"interval_s": 1}}}
-    with RucketProcess(tmp_path, settings) as server:
+def _machine(directory, settings):
+    return machine_on(directory, [directory / f"data{n}" for n in range(3)], **settings)
+
+
+@pytest.mark.parametrize("create", [RucketProcess, _machine], ids=["single server", "machine"])
+def test_a_boot_in_the_future_expires_nothing(tmp_path, create):
+    settings = {"storage": {"lifecycle": {"interval_s": 1}, "assume_separate_disks": True}}
+    with create(tmp_path, settings) as server:
         client = client_of(server)
         client.create_bucket(Bucket="bucket")
         client.put_bucket_lifecycle_configuration(Bucket="bucket", LifecycleConfiguration=_EXPIRE)
         client.put_object(Bucket="bucket", Key="old")
 
         _restart(server, _A_YEAR_AHEAD)
-        success = 'rucket_job_last_success_timestamp_seconds{job="lifecycle"}'
-        wait_until(lambda: _gauge(server, success), "a lifecycle pass has ended")
+        success = "rucket_job_last_success_timestamp_seconds"
+        first = wait_until(lambda: _gauge(server, success, "lifecycle"), "a pass has ended")
+        wait_until(lambda: _gauge(server, success, "lifecycle") > first, "another pass has ended")
         _restart(server)
 
         client.put_object(Bucket="bucket", Key="new")
@@ -116,3 +124,21 @@ def test_a_region_with_future_timestamps_is_reported_and_can_be_replaced(tmp_pat
         regions.await_same("bucket")
         assert _keys(us) == ["new", "newer", "old"]
         rucket_output("geo", "verify", "-e", server.endpoint)
+
+
+def test_one_client_confirms_a_long_downtime_for_all_nodes_of_a_machine(tmp_path):
+    with _machine(tmp_path, {"storage": {"assume_separate_disks": True}}) as server:
+        files = [tmp_path / f"data{n}/node_data/state/clock.json" for n in range(3)]
+        client = client_of(server)
+        server.stop()
+        started_ms = SystemClock().wall_ms()
+        for file in files:
+            file.write_text(str(started_ms - 86_400_000))
+        server.start()
+
+        client.list_buckets()
+
+        wait_until(
+            lambda: all(int(file.read_text()) >= started_ms for file in files),
+            "all nodes trust the system clock",
+        )

@@ -144,6 +144,7 @@ class ReplicatedLogPorts:
         commands: The WAL, which syncs only on request.
         create_raft_log_storage: Creates the Raft log's storage, which syncs every write.
         first_undelivered: See `CatchUp`.
+        timestamp_clock: Provides the timestamps, instead of the time that most voters agree on.
     """
 
     disk: Disk
@@ -156,6 +157,7 @@ class ReplicatedLogPorts:
     clock: Clock
     random: Random
     first_undelivered: Callable[[], int | None] = lambda: None
+    timestamp_clock: Clock | None = None
 
 
 class ReplicatedLog(Log, LinkHandler, CatchUpHost):
@@ -202,6 +204,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._proposals = Proposals(session)
         self._accepted = AcceptedProposals()
         self._cluster_clock = ClusterClock(node, ports.clock)
+        self._timestamp_clock = ports.timestamp_clock or self._cluster_clock
         self._compared_s = 0.0
         self._handover = Handover()
         self._successors: set[str] = set()  # Empty unless a handover is in progress.
@@ -764,7 +767,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         if not payloads and self._announced == (term, member.members):
             return None
         self._announced = term, member.members
-        return encode_batch(self._cluster_clock.wall_ms() << LOGICAL_BITS, payloads)
+        return encode_batch(self._timestamp_clock.wall_ms() << LOGICAL_BITS, payloads)
 
     def _is_batch_due(self, member: RaftNode) -> bool:
         """Returns whether the leader should append the waiting commands now.

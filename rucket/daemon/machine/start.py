@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from rucket.cluster.machine_layout import layout_for
+from rucket.daemon.clock_watch import start_guard, trusted_time_file
 from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
 from rucket.daemon.machine.disk_set import DiskSet
@@ -20,6 +21,7 @@ from rucket.daemon.start_checks import check_start
 from rucket.daemon.supervisor import CONSOLE_MODULE, LAZY_MODULES, ROLE_MODULES
 from rucket.daemon.version import VERSION
 from rucket.datadir.access import is_in_use
+from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_disks import (
     DiskRecord,
     DiskSurvey,
@@ -27,9 +29,11 @@ from rucket.datadir.machine_disks import (
     format_paths,
     write_record,
 )
+from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.net.cluster.member_identity import MemberIdentity
 from rucket.observe.log import configure_logging, get_logger
+from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
@@ -68,6 +72,7 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
                     write_record(path, DiskRecord(number, store))
                 states = survey.poll()
             disks = _open_disks(settings, store, states)
+            _start_clock(disks)
             stack.enter_context(reserve_shared(settings.server.bind_address))
             layout = layout_for(len(store.disks))
             addresses = reserve_addresses(settings, layout.nodes, stack)
@@ -126,6 +131,13 @@ def _open_disks(settings: Settings, store: Store, states: Mapping[Path, DiskStat
             "of the store"
         )
     return disks
+
+
+def _start_clock(disks: DiskSet) -> None:
+    """Starts one guarded clock for all nodes, so that a client of any node can confirm a jump."""
+    paths = (disks.store.data_dir(number, path) for number, path in disks.working.items())
+    directories = (DataDirectory(str(path), OsDisk()) for path in paths)
+    start_guard(GUARDED_CLOCK, *map(trusted_time_file, directories))
 
 
 def _check_nodes(settings: Settings, store: Store, paths: Mapping[int, Path]) -> bool:

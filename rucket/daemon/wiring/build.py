@@ -306,6 +306,8 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
             lease,
             streams.first_needed,
             reserve.release,
+            # The voters of one machine share a system clock, so they cannot correct each other.
+            GUARDED_CLOCK if settings.machine.disks else None,
         )
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):

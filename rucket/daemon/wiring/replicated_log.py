@@ -129,6 +129,7 @@ def build_member_log(
     lease: ReadLease,
     first_undelivered: Callable[[], int | None],
     release_reserve: Callable[[], bool],
+    timestamp_clock: Clock | None = None,
 ) -> ReplicatedLogParts:
     """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
@@ -152,6 +153,7 @@ def build_member_log(
         clock,
         random,
         first_undelivered,
+        timestamp_clock,
     )
     log = ReplicatedLog(cluster.node_id, cluster.members, ports, lease=lease)
     levels, newest = sockets.feature_levels, sockets.newest_versions

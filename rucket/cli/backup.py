@@ -14,6 +14,7 @@ from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
+from rucket.daemon.machine.running_node import with_running_node
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
@@ -88,6 +89,7 @@ def backup(
         raise ConfigurationError(
             "no backup target was specified: pass a directory or s3://BUCKET, or set backup.target"
         )
+    settings = with_running_node(settings)
     if (
         location == settings.backup.target
         or keep is not None

@@ -14,6 +14,7 @@ from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
 from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
+from rucket.daemon.machine.running_node import with_running_node
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ def restore(
     settings.outbound.activate()
     if has_cluster_backups(source):
         configure_logging("warning", pretty=True, process="restore")
-        _print_restored(*restore_cluster_backup(settings, source, backup))
+        _print_restored(*restore_cluster_backup(with_running_node(settings), source, backup))
         return
     configured = load_settings(config, {}).storage
     is_other_directory = (

@@ -307,6 +307,39 @@ def test_a_single_server_is_converted_and_then_survives_the_loss_of_its_first_di
         assert "carol" in boto_client(server, "sts", **credentials).get_caller_identity()["Arn"]
 
 
+def test_a_machine_without_its_first_disk_is_backed_up_and_restored_to_another_machine(
+    tmp_path: Path,
+) -> None:
+    storage = {**_SEPARATE, "encryption": {"master_key": "5a" * 32}}
+    paths, backup = [tmp_path / f"data{n}" for n in range(4)], str(tmp_path / "backup")
+    with machine_on(tmp_path, paths, storage=storage) as server:
+        objects = Objects(server)
+        objects.write()
+        client_of(server).put_object(
+            Bucket=_BUCKET, Key="secret", Body=b"x" * _SIZES[-1], ServerSideEncryption="AES256"
+        )
+        paths[0].rename(tmp_path / "lost")
+        objects.write(3)
+        result = run_rucket("backup", backup, "-c", str(server.config_path))
+        assert "now contains backup" in result.stdout, result.stderr
+
+    paths = [tmp_path / f"new{n}" for n in range(4)]
+    variables = {
+        "RUCKET__STORAGE__ASSUME_SEPARATE_DISKS": "true",
+        "RUCKET__STORAGE__ENCRYPTION__MASTER_KEY": "5a" * 32,
+    }
+    with machine_on(tmp_path / "new", paths, storage=storage) as objects.server:
+        result = run_rucket("restore", backup, "-d", str(paths[3]), environment=variables)
+        assert result.returncode == 0, result.stderr
+        paths[0].rename(tmp_path / "also lost")
+        objects.write(1)
+        objects.verify()
+        secret = client_of(objects.server).get_object(Bucket=_BUCKET, Key="secret")
+        assert secret["Body"].read() == b"x" * _SIZES[-1]
+    refusal = run_rucket("backup", backup, "-d", str(paths[1] / "node_data"))
+    assert "no server is running on the disks" in refusal.stderr
+
+
 def test_a_machine_grows_into_a_cluster(tmp_path: Path) -> None:
     paths = [tmp_path / f"data{n}" for n in range(1, 4)]
     with ExitStack() as stack:

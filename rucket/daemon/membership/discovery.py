@@ -31,6 +31,7 @@ from rucket.model.errors import (
     CorruptionError,
     DataDirectoryError,
     OperatingError,
+    StorageFullError,
 )
 from rucket.model.records import NodeState
 from rucket.net.cluster.ec2_members import Ec2MemberFinder
@@ -167,11 +168,17 @@ def write_members(settings: Settings) -> None:
     """Records the nodes that `with_members` found on the first start. Call this with the data
     directory locked, after all startup checks have passed.
 
+    The nodes of one machine get new ports at each start, which backups and restores need to know.
+
     Raises:
         OperatingError: the node registry cannot be read or written.
     """
     if isinstance(settings.cluster, DiscoveredCluster):
         settings.cluster.persist_members()
+    elif settings.machine.disks:
+        with suppress(StorageFullError):  # A node with a full disk must start, to allow deletes.
+            registry = MemberRegistry(OsDisk(), settings.storage.directory.members)
+            registry.write(settings.cluster.members)
 
 
 def build_finder(cluster: ClusterSettings) -> MemberFinder:

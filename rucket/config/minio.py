@@ -382,6 +382,12 @@ def _derived_secrets(
         _credential(variables, "MINIO_ROOT_USER_OLD") or root[0],
         _credential(variables, "MINIO_ROOT_PASSWORD_OLD") or root[1],
     )
+    if first[1] in _PUBLIC_PASSWORDS:
+        raise ConfigurationError(
+            "MINIO_ROOT_PASSWORD_OLD is a publicly known default, so it cannot protect the "
+            "cluster's stored secrets. Remove the variable, or set it to the root password of "
+            "this cluster's first start"
+        )
     secret = derive_secret(*first)
     if settings.auth.sealing_key is None:
         try:

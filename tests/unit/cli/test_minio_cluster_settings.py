@@ -172,6 +172,11 @@ def test_the_default_password_needs_a_configured_secret(monkeypatch) -> None:
     assert has_only_minio_credentials(_ROOT)
 
 
+def test_a_default_password_that_is_left_over_from_minio_never_becomes_the_secret() -> None:
+    with pytest.raises(ConfigurationError, match="MINIO_ROOT_PASSWORD_OLD is a publicly known"):
+        _settings("http://minio{1...3}/~/data", MINIO_ROOT_PASSWORD_OLD="minioadmin")
+
+
 def test_a_new_password_needs_the_first_one_and_locks_it_out() -> None:
     urls, new = "http://minio{1...3}/~/data", {"MINIO_ROOT_PASSWORD": "another-password"}
     first = _settings(urls).cluster

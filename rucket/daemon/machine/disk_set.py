@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from rucket.cluster.machine_layout import layout_for
 from rucket.config.parity import paths_on_shared_disks
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.machine_disks import (
@@ -48,6 +49,13 @@ class DiskSet:
         self._replacements: dict[Path, int] = {}
         self._settled: dict[Path, int] = {}
         self._reported: dict[Path, str] = {}
+
+    @property
+    def allows_quorum(self) -> bool:
+        """Whether enough disks with metadata work for a majority of the voters."""
+        layout = layout_for(len(self.store.disks))
+        count = sum(numbers[0] in self.working for numbers in layout.nodes.values())
+        return count > layout.tolerated_count
 
     def update(self, states: Mapping[Path, DiskState]) -> None:
         """Assigns the paths to the store's disks. Writes nothing."""
@@ -117,6 +125,8 @@ class DiskSet:
                 "it is empty, but may not be on a new disk. If it is on a new disk, run `touch "
                 f"{path / CONFIRMATION_NAME}`"
             )
+        if not self.allows_quorum:  # A replacement would make an indispensable disk obsolete.
+            return "it is empty, but too many disks have failed to fill it"
         self._replacements[path] = number
         return "it is empty, and will replace the missing disk"
 

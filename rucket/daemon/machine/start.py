@@ -121,9 +121,7 @@ def _open_disks(settings: Settings, store: Store, states: Mapping[Path, DiskStat
         )
     disks = DiskSet(store, assumes_separate_disks=settings.storage.assume_separate_disks)
     disks.update(states)
-    layout = layout_for(len(store.disks))
-    running = [name for name in layout.nodes if plan_node(store, name, disks.working)]
-    if len(running) <= layout.tolerated_count:  # No majority of the voters is possible.
+    if not disks.allows_quorum:
         disks.report_changes()
         raise DataDirectoryError(
             f"only {len(disks.working)} of the store's {len(store.disks)} disks are usable, and "

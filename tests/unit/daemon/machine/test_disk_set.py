@@ -128,6 +128,15 @@ def test_a_replaced_disk_is_not_used_when_it_returns(paths: list[Path]) -> None:
     assert disks.problems == {old: "another disk has replaced it"}
 
 
+def test_no_disk_becomes_obsolete_while_the_metadata_has_no_majority(paths: list[Path]) -> None:
+    old = _empty(paths[1])
+    (paths[1] / "replace").touch()
+    (paths[2] / "machine.json").write_text("{}")
+
+    assert "too many disks have failed" in _settled(paths).problems[paths[1]]
+    assert _settled([old, paths[0], *paths[2:]]).working[1] == old
+
+
 def test_copies_and_foreign_or_damaged_disks_are_left_alone(paths: list[Path]) -> None:
     copy, foreign, home = (paths[0].with_name(name) for name in ("copy", "foreign", "home"))
     shutil.copytree(paths[0], copy)

@@ -17,6 +17,7 @@ from rucket.disk.direct_writes import PageBuffers
 from rucket.disk.os_file import OsFile, device_errors
 from rucket.disk.read_buffers import ReadBuffers
 from rucket.disk.temporary_files import TemporaryFile, list_and_clean
+from rucket.model.errors import DeviceError
 from rucket.ports.disk import Disk
 
 if TYPE_CHECKING:
@@ -30,6 +31,17 @@ _NANOSECONDS_PER_MS = 1_000_000
 _HOLE_BYTES = 4096
 # open(2) lists ENOENT for missing support too. If the directory is missing, the fallback fails.
 _NO_TMPFILE = frozenset({errno.EOPNOTSUPP, errno.EISDIR, errno.EINVAL, errno.ENOSYS, errno.ENOENT})
+
+_markers: list[Path] = []
+
+
+def require_marker(marker: Path) -> None:
+    """Allows directories to be created beside and below `marker` only while that file exists.
+
+    The file disappears when its disk is unmounted, so nothing is created on the disk below. The
+    rule applies to this process and to the processes that it forks afterwards.
+    """
+    _markers.append(marker)
 
 
 class OsDisk(Disk):
@@ -78,6 +90,9 @@ class OsDisk(Disk):
     @override
     def make_directory(self, path: str) -> None:
         directory = Path(path)
+        for marker in _markers:
+            if directory.is_relative_to(marker.parent) and not os.path.lexists(marker):
+                raise DeviceError(f"cannot create {path} without {marker}. Is the disk mounted?")
         missing = []
         while not directory.exists():
             missing.append(directory)

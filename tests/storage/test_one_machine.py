@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import random
+import signal
 import socket
 import threading
 import urllib.request
@@ -305,6 +306,22 @@ def test_a_single_server_is_converted_and_then_survives_the_loss_of_its_first_di
             "aws_secret_access_key": key["SecretAccessKey"],
         }
         assert "carol" in boto_client(server, "sts", **credentials).get_caller_identity()["Arn"]
+
+
+def test_a_node_writes_nothing_to_an_unmounted_path_before_it_is_stopped(tmp_path: Path) -> None:
+    paths = [tmp_path / f"data{n}" for n in range(3)]
+    with ExitStack() as stack:
+        server = _start(stack, machine_on(tmp_path, paths, storage=_SEPARATE))
+        objects = Objects(server)
+        os.kill(server.pid, signal.SIGSTOP)  # The supervisor has not checked the disks yet.
+        with objects.writing():
+            paths[1].rename(tmp_path / "unmounted")
+            paths[1].mkdir(exist_ok=True)
+            _wait_for_log(server, "cannot read the data directory")
+        os.kill(server.pid, signal.SIGCONT)
+        objects.write()
+
+        assert list(paths[1].iterdir()) == []
 
 
 def test_a_machine_without_its_first_disk_is_backed_up_and_restored_to_another_machine(

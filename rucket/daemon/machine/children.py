@@ -17,6 +17,8 @@ from rucket.daemon.process_slot import EARLY_EXIT_S, describe_exit
 from rucket.daemon.server import run_server
 from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.siblings import SIBLINGS, stop_listening
+from rucket.datadir.machine_disks import RECORD_NAME
+from rucket.disk.os_disk import require_marker
 from rucket.model.errors import OperatingError
 from rucket.observe.log import set_process_name, set_process_scope
 from rucket.observe.metrics_server import serve_metrics
@@ -129,6 +131,8 @@ class Node(Child):
         def main(notify_ready: Callable[[], None]) -> ExitCode:
             set_process_scope(self.name)
             SIBLINGS.prepare(self._listeners, self._barrier)
+            for device in plan.devices:
+                require_marker(device.parent / RECORD_NAME)
             forget_replaced_devices(plan)
             metrics = addresses.metrics[self.name]
             own = node_settings(settings, store, plan, addresses.peers, metrics)

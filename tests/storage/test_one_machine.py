@@ -23,7 +23,7 @@ from tests.support.clients import boto_client, client_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.machine import admin_json, loop_disks, machine_on
 from tests.support.polling import wait_until
-from tests.support.server import RucketProcess, free_port_pair, free_ports
+from tests.support.server import RucketProcess, ServerProcessError, free_port_pair, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -322,6 +322,20 @@ def test_a_node_writes_nothing_to_an_unmounted_path_before_it_is_stopped(tmp_pat
         objects.write()
 
         assert list(paths[1].iterdir()) == []
+
+
+def test_a_damaged_key_stops_the_machine_only_if_it_is_on_too_many_disks(tmp_path: Path) -> None:
+    paths = [tmp_path / f"data{n}" for n in range(3)]
+    with machine_on(tmp_path, paths, storage=_SEPARATE) as server:
+        objects = Objects(server)
+        objects.write(3)
+    (paths[0] / "node_data/keys/sealing.key").write_bytes(bytes(32))
+    with server:
+        objects.verify()
+
+    (paths[1] / "node_data/keys/sealing.key").write_bytes(bytes(32))
+    with pytest.raises(ServerProcessError, match="exit code 2"):
+        server.start()
 
 
 def test_a_machine_without_its_first_disk_is_backed_up_and_restored_to_another_machine(

@@ -202,13 +202,11 @@ class MachineSupervisor:
         if self._announce is None:
             return
         down = [each for each in self._nodes if each.failure or each.process is None]
-        if code == ExitCode.CONFIGURATION_ERROR:
-            self._failure = ConfigurationError(f"{child.name} cannot start: {child.failure}")
-        elif len(down) > self._layout.tolerated_count:
-            self._failure = OperatingError(f"{child.name} cannot start: {child.failure}")
-        else:
-            return
-        self._begin_shutdown()
+        # Damaged files on a single disk can also look like a configuration error.
+        if len(down) > self._layout.tolerated_count:
+            kind = ConfigurationError if code == ExitCode.CONFIGURATION_ERROR else OperatingError
+            self._failure = kind(f"{child.name} cannot start: {child.failure}")
+            self._begin_shutdown()
 
     def _reap_orphans(self) -> None:
         """Reaps abandoned children, and the processes that PID 1 inherits from a killed node."""

@@ -63,6 +63,9 @@ class Acceptor:
             except ConnectionAbortedError:
                 continue
             except OSError as error:
+                if error.errno == errno.EINVAL:  # Another process has shut the socket down.
+                    self._loop.remove_reader(self._socket)
+                    return
                 if error.errno not in _OUT_OF_RESOURCES:
                     raise
                 _logger.warning("cannot accept connections: %s", error)

@@ -234,6 +234,22 @@ def test_clients_avoid_a_node_whose_disk_hangs_until_the_disk_responds(tmp_path:
         _wait_until_rebuilt(server)
 
 
+@needs_root
+def test_a_machine_becomes_ready_while_a_second_disk_hangs(tmp_path: Path) -> None:
+    with loop_disks(tmp_path, 4) as disks, ExitStack() as stack:
+        with machine_on(tmp_path, [each.path for each in disks]) as server:
+            objects = Objects(server)
+            objects.write(3)
+        disks[3].hang()
+        server.spawn()
+        stack.callback(server.kill)
+        stack.callback(disks[3].thaw)
+
+        server.wait_ready(_WAIT_S)
+
+        objects.verify()
+
+
 def test_two_machines_look_like_two_servers_and_finish_uploads_when_they_stop(
     tmp_path: Path,
 ) -> None:

@@ -52,7 +52,7 @@ class MachineSupervisor:
     """Runs the nodes of a machine.
 
     Args:
-        announce: called once, when all nodes that can run are ready for the first time.
+        announce: called once, when the nodes that have all of their disks are first ready.
     """
 
     def __init__(
@@ -146,7 +146,9 @@ class MachineSupervisor:
                 }
                 main = partial(serve_machine_metrics, self._settings.metrics_address, instances)
                 self._start(child, partial(child.fork, main))
-        expected = [each for each in self._children if each.process and not each.failure]
+        # A node probes its missing disk at startup, which blocks for as long as that disk hangs.
+        complete = [each for each in self._nodes if each.plan and not each.plan.absent]
+        expected = [each for each in complete + self._metrics if each.process and not each.failure]
         is_serving = any(each.is_ready for each in self._nodes)
         if self._announce is not None and is_serving and all(each.is_ready for each in expected):
             self._announce()

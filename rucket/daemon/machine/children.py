@@ -133,7 +133,7 @@ class Node(Child):
             SIBLINGS.prepare(self._listeners, self._barrier)
             for device in plan.devices:
                 require_marker(device.parent / RECORD_NAME)
-            forget_replaced_devices(plan)
+            forget_replaced_devices(store, plan)
             metrics = addresses.metrics[self.name]
             own = node_settings(settings, store, plan, addresses.peers, metrics)
             return run_server(own, notify_ready)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,7 +20,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError
 from rucket.store.blobs.device_preparation import read_registry, record_forgotten
-from rucket.store.blobs.device_records import DeviceUse
+from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -157,17 +158,28 @@ def _devices(plan: NodePlan) -> tuple[DeviceSettings, ...]:
     )
 
 
-def forget_replaced_devices(plan: NodePlan) -> None:
+def forget_replaced_devices(store: Store, plan: NodePlan) -> None:
     """Writes off the devices whose disks have been replaced, so that the node rebuilds their blobs.
+
+    This includes the devices of a converted server that were still being drained.
 
     Raises:
         OperatingError: the device registry cannot be read or written.
     """
     directory = DataDirectory(str(plan.data_dir), OsDisk())
     current = {*plan.absent, *(path.name for path in plan.devices)}
+    replaced = [each.path for each in store.disks if each.generation > 1]
     for device in read_registry(directory.disk, directory.devices):
         path = Path(device.path)
-        if _is_machine_device(path) and path.name not in current and not device.is_forgotten:
+        if _is_machine_device(path):
+            is_gone = path.name not in current
+        else:
+            is_gone = (
+                device.use is DeviceUse.DRAINING
+                and any(map(path.is_relative_to, replaced))
+                and not os.path.lexists(path / IDENTITY_NAME)
+            )
+        if is_gone and not device.is_forgotten:
             record_forgotten(directory.disk, directory.devices, device.number)
 
 

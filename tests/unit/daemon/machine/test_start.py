@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import socket
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,13 +15,14 @@ from rucket.config.minio import MinioCommand, Translation, translate
 from rucket.config.sources import load_settings
 from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
-from rucket.daemon.machine.node_settings import worker_count
+from rucket.daemon.machine.node_settings import forget_replaced_devices, plan_node, worker_count
 from rucket.daemon.machine.start import check_machine_start
 from rucket.daemon.preflight import check_addresses
 from rucket.daemon.start_checks import check_machine
 from rucket.datadir.machine_disks import DiskRecord, Store, inspect_disk, write_record
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
+from rucket.store.blobs.device_preparation import read_registry
 from tests.support.server import free_ports
 
 if TYPE_CHECKING:
@@ -58,8 +61,9 @@ def _create_store() -> None:
         store.device(number, path).mkdir()
 
 
-def _create_single_server() -> None:
-    devices = [{"path": path} for path in ("data1/blobs", *_DISKS[1:])]
+def _create_single_server(*draining: str) -> None:
+    paths = ("data1/blobs", *_DISKS[1:])
+    devices = [{"path": path, "draining": path in draining} for path in paths]
     settings = load_settings(None, {"storage": {"data_dir": "data1", "devices": devices}})
     prepare_node_devices(settings.storage)
 
@@ -113,6 +117,23 @@ def test_an_existing_store_whose_first_disk_is_gone_is_not_taken_for_a_new_store
     assert _translated().settings.machine.disks == ()
     with pytest.raises(DataDirectoryError, match="because it contains"):
         check_machine_start(_settings(convert=True))
+
+
+def test_an_old_device_is_forgotten_if_its_disk_is_replaced_during_the_conversion() -> None:
+    _create_single_server(*_DISKS[1:])
+    store = _plan(settings := _settings(convert=True))
+    first, second, *others = store.disks
+    store = replace(store, disks=(first, replace(second, generation=2), *others))
+    for name in ("data2", "data3"):  # The third disk is only unmounted.
+        shutil.rmtree(name)
+
+    forget_replaced_devices(
+        store, plan_node(store, "node-1", dict(enumerate(settings.machine.disks)))
+    )
+
+    directory = settings.storage.model_copy(update={"data_dir": Path(first.path)}).directory
+    registry = read_registry(directory.disk, directory.devices)
+    assert [each.path for each in registry if each.is_forgotten] == [second.path]
 
 
 def test_a_store_with_parity_never_opens_as_a_single_server(monkeypatch) -> None:

@@ -198,6 +198,7 @@ class ClusterMap:
         self._ranked = lru_cache(maxsize=GROUP_COUNT)(self._spread.rank)
         self._assigned = lru_cache(maxsize=GROUP_COUNT)(self._assign)
         self._profiles = lru_cache(maxsize=1)(self._find_profiles)
+        self._safe_profiles = lru_cache(maxsize=1)(self._find_safe_profiles)
 
     def _nested_spread(self, slot_count: int) -> NestedSpread:
         paths = {node.name: failure_domains(node, self.policy.rule) for node in self.nodes}
@@ -256,8 +257,18 @@ class ClusterMap:
         return next(iter(self._profiles(preferred)), None)
 
     def profiles_for(self, preferred: Profile) -> Sequence[Profile]:
-        """Returns the result of `profile_for`, followed by the profiles that need fewer disks."""
-        return self._profiles(preferred)
+        """Returns the result of `profile_for`, followed by the profiles that need fewer disks.
+
+        If the first profile survives the loss of two nodes, so do the other profiles. A blob keeps
+        its profile for a while after the missing disk has returned.
+        """
+        return self._safe_profiles(preferred)
+
+    def _find_safe_profiles(self, preferred: Profile) -> Sequence[Profile]:
+        profiles = self._profiles(preferred)
+        if len(profiles) <= 1 or self.tolerance(profiles[0]).node_count <= 1:
+            return profiles
+        return [each for each in profiles if self.tolerance(each).node_count > 1]
 
     def _find_profiles(self, preferred: Profile) -> Sequence[Profile]:
         replica_count = self.policy.replica_count

@@ -70,3 +70,12 @@ def test_large_blobs_stay_readable_whichever_disks_fail(count: int, *, is_per_di
                 if disks[0] not in failed
             )
             assert remaining >= profile.data_count, failed
+
+
+@pytest.mark.parametrize("count", _COUNTS)
+def test_blobs_written_during_a_failure_tolerate_as_many_nodes_afterwards(count: int) -> None:
+    layout = layout_for(count)
+    cluster_map = _map_of(layout, is_per_disk=True)
+
+    for profile in cluster_map.profiles_for(layout.profile):
+        assert cluster_map.tolerance(profile).node_count >= layout.tolerated_count, profile

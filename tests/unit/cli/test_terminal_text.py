@@ -83,7 +83,7 @@ def test_a_key_cannot_forge_a_line_in_the_reports_of_losses_and_rows(monkeypatch
     page = {"others_have_copies": False, "objects": [lost]}
     row = SimpleNamespace(key={"key": key}, value=None, content=None)
     monkeypatch.setattr(devices, "connect", lambda *_: SimpleNamespace(request=lambda *_: None))
-    monkeypatch.setattr(devices, "_number_of", lambda *_: 1)
+    monkeypatch.setattr(devices, "_find", lambda *_: {"number": 1})
     monkeypatch.setattr(devices, "pages", lambda *_: [page])
     monkeypatch.setattr(index, "read_full_row", lambda *_: row)
     counts = {f"{name}_count": 0 for name in "bucket user access_key version left_out".split()}

@@ -18,6 +18,7 @@ from typing_extensions import override
 
 from rucket.model.errors import DeviceError
 from rucket.model.link_messages import LINK_PATH, PROTOCOL
+from rucket.net.client_transports import open_transport
 from rucket.net.duplex_protocol import DuplexProtocol
 from rucket.net.elastic_threads import ElasticThreads
 from rucket.ports.duplex import Dialer
@@ -125,7 +126,7 @@ class TlsDialer(Dialer):
         self._loop.spawn(self._dial(handler, on_failure))
 
     async def _dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
-        loop, client = asyncio.get_running_loop(), self._client
+        client = self._client
         upgrade = _Upgrade(client.host_header, handler)
         try:
             socket_future = self._threads.submit(client.open_socket)  # Name resolution blocks.
@@ -135,12 +136,7 @@ class TlsDialer(Dialer):
                 socket_future.add_done_callback(_close_unused)
                 raise
             async with asyncio.timeout(client.timeout_s):
-                await loop.create_connection(
-                    lambda: upgrade,
-                    sock=sock,
-                    ssl=client.tls,
-                    server_hostname=client.server_name,
-                )
+                await open_transport(lambda: upgrade, sock, client.tls, client.server_name)
             async with asyncio.timeout(client.timeout_s):
                 error = await upgrade.outcome
         except (OSError, RuntimeError) as raised:  # RuntimeError: no thread could be started

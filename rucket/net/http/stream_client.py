@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, cast
 import httptools
 from typing_extensions import override
 
+from rucket.net.client_transports import open_transport
 from rucket.ports.http_peer import PeerLostError
 from rucket.ports.http_streams import SilentPeerError, UntrustedPeerError
 
@@ -73,11 +74,11 @@ class StreamClient:
                 return connection
         client = self._client
         try:
-            _, connection = await asyncio.get_running_loop().create_connection(
+            connection = await open_transport(
                 lambda: _Connection(self._tasks, client.timeout_s),
-                sock=await self._tasks.run_blocking(client.open_socket),
-                ssl=client.tls,
-                server_hostname=client.server_name if client.tls else None,
+                await self._tasks.run_blocking(client.open_socket),
+                client.tls,
+                client.server_name,
             )
         except OSError as error:
             if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:

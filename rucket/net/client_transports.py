@@ -1,0 +1,41 @@
+"""Passes a connected socket to the event loop, without closing its descriptor twice."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, TypeVar
+
+import uvloop
+
+if TYPE_CHECKING:
+    import socket
+    import ssl
+    from collections.abc import Callable
+
+P = TypeVar("P", bound=asyncio.BaseProtocol)
+
+
+async def open_transport(
+    create_protocol: Callable[[], P],
+    sock: socket.socket,
+    tls: ssl.SSLContext | None,
+    server_name: str,
+) -> P:
+    """Performs the client's TLS handshake, if any. The caller must not use `sock` afterwards.
+
+    If the peer has already reset the connection, uvloop closes the descriptor but leaves it in
+    `sock`. The garbage collector would later close that number again, when it belongs to another
+    file or connection. Source: uvloop 0.23, `Loop.create_connection`.
+
+    Raises:
+        OSError: the handshake failed.
+    """
+    loop = asyncio.get_running_loop()
+    try:
+        _, protocol = await loop.create_connection(
+            create_protocol, sock=sock, ssl=tls, server_hostname=server_name if tls else None
+        )
+    finally:
+        if isinstance(loop, uvloop.Loop):
+            sock.detach()
+    return protocol

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.cluster import NAMES, QUICK_REBALANCING, Cluster
+from tests.support.cluster import NAMES, QUICK_REBALANCING, Cluster, destroy_disk
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.slow
@@ -61,7 +61,7 @@ def test_a_new_cluster_survives_a_node_or_four_disks(tmp_path):
         cluster.servers[NAMES[2]].start()
 
         for name, number in (NAMES[0], 0), (NAMES[0], 1), (NAMES[1], 2), (NAMES[2], 3):
-            shutil.rmtree(tmp_path / f"{name}-disk-{number}")
+            destroy_disk(tmp_path / f"{name}-disk-{number}")
         for name in NAMES:
             check_all(cluster, name)
         write_all(cluster)

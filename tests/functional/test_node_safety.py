@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.support.cluster import Cluster, await_health
+from tests.support.cluster import Cluster, await_health, destroy_disk
 from tests.support.polling import wait_until
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ def test_the_data_of_a_dead_disk_is_rebuilt_on_the_other_disk(cluster: Cluster) 
     dead = cluster.directory / file.relative_to(cluster.directory).parts[0]
     spare = dead.with_name("two-b" if dead.name == "two-a" else "two-a")
 
-    shutil.rmtree(dead)
+    destroy_disk(dead)
     wait_until(lambda: any(spare.glob(f"**/{file.name}")), "the fragment is rebuilt")
     cluster.servers["two"].kill()
     cluster.servers["two"].start()

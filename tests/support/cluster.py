@@ -133,3 +133,13 @@ def await_health(cluster: Cluster, route: str, status: int, name: str = "one") -
             return connection.getresponse().status == status
 
     wait_until(has_status, f"/minio/health/{route} returns {status}")
+
+
+def destroy_disk(directory: Path) -> None:
+    """Deletes a directory of a running server, which may create files in it at the same time."""
+
+    def is_gone() -> bool:
+        shutil.rmtree(directory, ignore_errors=True)
+        return not directory.exists()
+
+    wait_until(is_gone, f"{directory} is deleted")

@@ -10,16 +10,18 @@ parity pieces::
 Each piece starts with an 80-byte header that holds the fragment number and the stripe size. A node
 stores the concatenated pieces of one fragment as a blob. Any `data_count` fragments can reconstruct
 the rest. The code and the piece format are those of PyECLib (Reed-Solomon with a Cauchy matrix,
-using ISA-L), as in OpenStack Swift.
+using ISA-L), as in OpenStack Swift. Full stripes go to ISA-L directly (`rucket.cluster.isa_l`).
+PyECLib codes the last stripe of a blob, and all stripes if the direct calls are unavailable.
 """
 
 from __future__ import annotations
 
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from rucket.cluster.isa_l import CauchyCode, load_library
 from rucket.model.errors import CorruptionError
-from rucket.model.raw_buffers import as_c_string
+from rucket.model.raw_buffers import uninitialized
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -32,6 +34,7 @@ HEADER_SIZE_BYTES: Final = 80
 _BACKEND: Final = "isa_l_rs_cauchy"
 _COUNT_MIN: Final = 2
 _COUNT_MAX: Final = 16
+_TRIAL_PIECE_BYTES: Final = 251
 
 
 class Profile(NamedTuple):
@@ -138,6 +141,24 @@ class Coder:
         self.profile = profile
         self._driver_error: type[Exception] = ECDriverError
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
+        self._parse_header = lru_cache(maxsize=128)(self._parse_new_header)
+
+    @cached_property
+    def _direct(self) -> CauchyCode | None:
+        """The direct calls to ISA-L, if they are available and give the same bytes as PyECLib."""
+        if (library := load_library()) is None:
+            return None
+        code, count = CauchyCode(library, *self.profile), self.profile.data_count
+        stripe = bytes(index * index % 257 % 256 for index in range(count * _TRIAL_PIECE_BYTES))
+        pieces = [memoryview(each)[HEADER_SIZE_BYTES:] for each in self._driver.encode(stripe)]
+        parity = [memoryview(bytearray(_TRIAL_PIECE_BYTES)) for _ in pieces[count:]]
+        code.compute(dict(enumerate(pieces[:count])), dict(enumerate(parity, count)))
+        return code if parity == pieces[count:] else None
+
+    @cached_property
+    def _full_headers(self) -> list[bytes]:
+        """A header has no checksum of its data, so all full stripes have the same headers."""
+        return [each[:HEADER_SIZE_BYTES] for each in self._driver.encode(bytes(STRIPE_SIZE_BYTES))]
 
     @property
     def stripe_size_bytes(self) -> int:
@@ -186,11 +207,28 @@ class Coder:
             stripe_size_bytes
         )
 
-    def encode(self, stripe: Buffer) -> list[bytes]:
-        """Returns the pieces of a stripe, ordered by fragment number."""
-        data = as_c_string(stripe) if len(stripe) == STRIPE_SIZE_BYTES else bytes(stripe)
-        pieces: list[bytes] = self._driver.encode(data)
+    def encode(self, stripe: Buffer) -> Sequence[Buffer]:
+        """Returns the pieces of a stripe, ordered by fragment number. They are new buffers."""
+        if len(stripe) != STRIPE_SIZE_BYTES or self._direct is None:
+            encoded: list[bytes] = self._driver.encode(bytes(stripe))
+            return encoded
+        count, view = self.profile.data_count, memoryview(stripe)
+        pieces = [self._new_full_piece(number) for number in range(self.profile.fragment_count)]
+        bodies = [memoryview(piece)[HEADER_SIZE_BYTES:] for piece in pieces]
+        for body in bodies[:count]:
+            part, view = view[: len(body)], view[len(body) :]
+            body[: len(part)] = part
+            body[len(part) :] = bytes(len(body) - len(part))
+        self._direct.compute(
+            dict(enumerate(bodies[:count])), dict(enumerate(bodies[count:], count))
+        )
         return pieces
+
+    def _new_full_piece(self, number: int) -> bytearray:
+        """Returns a piece of a full stripe. The caller must fill all bytes after the header."""
+        piece = uninitialized(self.full_piece_size_bytes)
+        piece[:HEADER_SIZE_BYTES] = self._full_headers[number]
+        return piece
 
     def parse_header(self, header: Buffer) -> PieceHeader:
         """Parses the header of a piece.
@@ -200,35 +238,54 @@ class Coder:
         """
         if len(header) < HEADER_SIZE_BYTES:
             raise CorruptionError("a fragment", "the fragment header is truncated")
+        return self._parse_header(bytes(header[:HEADER_SIZE_BYTES]))
+
+    def _parse_new_header(self, header: bytes) -> PieceHeader:
         try:
-            fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
+            fields = self._driver.get_metadata(header, 1)
         except self._driver_error as error:
             raise CorruptionError("a fragment", "the fragment header is invalid") from error
         return PieceHeader(fields["index"], fields["orig_data_size"])
 
-    def decode(self, pieces: Sequence[bytes]) -> bytes:
+    def decode(self, pieces: Sequence[Buffer]) -> bytes:
         """Decodes a stripe from at least `data_count` distinct pieces.
 
         Raises:
             CorruptionError: There are too few pieces, or they are inconsistent.
         """
         try:
-            stripe: bytes = self._driver.decode(list(pieces))
+            stripe: bytes = self._driver.decode(list(map(bytes, pieces)))
         except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
         return stripe
 
-    def rebuild(self, pieces: Sequence[bytes], number: int) -> bytes:
+    def rebuild(self, pieces: Sequence[Buffer], number: int) -> Buffer:
         """Reconstructs the piece with the given number from at least `data_count` other pieces.
 
         Raises:
             CorruptionError: There are too few pieces, or they are inconsistent.
         """
+        if self._direct is not None and (sources := self._full_bodies(pieces)):
+            built = self._new_full_piece(number)
+            self._direct.compute(sources, {number: memoryview(built)[HEADER_SIZE_BYTES:]})
+            return built
         try:
-            piece: bytes = self._driver.reconstruct(list(pieces), [number])[0]
+            piece: bytes = self._driver.reconstruct(list(map(bytes, pieces)), [number])[0]
         except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
         return piece
+
+    def _full_bodies(self, pieces: Sequence[Buffer]) -> dict[int, memoryview] | None:
+        """Returns the data of the pieces, if they are exactly enough pieces of a full stripe."""
+        bodies, size_bytes = {}, self.full_piece_size_bytes
+        for piece in pieces:
+            if len(piece) != size_bytes:
+                return None
+            number, stripe_size_bytes = self.parse_header(piece)
+            if stripe_size_bytes != STRIPE_SIZE_BYTES or number >= self.profile.fragment_count:
+                return None
+            bodies[number] = memoryview(piece)[HEADER_SIZE_BYTES:]
+        return dict(sorted(bodies.items())) if len(bodies) == self.profile.data_count else None
 
     def data_of(self, pieces: Sequence[memoryview]) -> Iterator[memoryview]:
         """Yields a stripe in parts, given `data_count` distinct pieces.
@@ -245,10 +302,8 @@ class Coder:
             if (header.stripe_size_bytes, len(piece)) != expected:
                 raise self._invalid_fragment(pieces)
             by_number[header.number] = piece
-        is_degraded = max(by_number) >= self.profile.data_count
-        copies = [bytes(each) for each in pieces] if is_degraded else []
         for number in range(self.profile.data_count):
-            piece = by_number.get(number) or memoryview(self.rebuild(copies, number))
+            piece = by_number.get(number) or memoryview(self.rebuild(pieces, number))
             part = piece[HEADER_SIZE_BYTES : HEADER_SIZE_BYTES + remaining_bytes]
             remaining_bytes -= len(part)
             yield part
@@ -264,7 +319,7 @@ class Coder:
         """
         (size_bytes,) = set(map(len, slices.values()))
         blanks = self.encode(bytes(size_bytes * self.profile.data_count))
-        pieces = [blanks[each][:HEADER_SIZE_BYTES] + data for each, data in slices.items()]
+        pieces = [bytes(blanks[each][:HEADER_SIZE_BYTES]) + data for each, data in slices.items()]
         return memoryview(self.rebuild(pieces, number))[HEADER_SIZE_BYTES:]
 
     def _invalid_fragment(self, pieces: Sequence[Buffer]) -> CorruptionError:

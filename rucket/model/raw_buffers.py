@@ -1,4 +1,4 @@
-"""Avoids two passes over large buffers that Python and C libraries would otherwise make."""
+"""Avoids passes over large buffers that Python and C libraries would otherwise make."""
 
 from __future__ import annotations
 
@@ -13,19 +13,34 @@ _new_bytearray: Final = ctypes.PYFUNCTYPE(ctypes.py_object, ctypes.c_char_p, cty
 )
 
 
+_get_buffer: Final = ctypes.PYFUNCTYPE(
+    ctypes.c_int, ctypes.py_object, ctypes.c_void_p, ctypes.c_int
+)(("PyObject_GetBuffer", ctypes.pythonapi))
+_release_buffer: Final = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(
+    ("PyBuffer_Release", ctypes.pythonapi)
+)
+_BufferInfo: Final = ctypes.c_void_p * 11
+"""Room for a `Py_buffer`, whose eleven fields start with the address. It is in the stable ABI."""
+
+
+def address_of(view: memoryview) -> int:
+    """Returns the address of contiguous data, even if it is read-only.
+
+    The address is valid for as long as the caller keeps `view`.
+
+    Raises:
+        BufferError: the data is not contiguous.
+    """
+    info = _BufferInfo()
+    _get_buffer(view, info, 0)
+    address: int = info[0]
+    _release_buffer(info)
+    return address
+
+
 def uninitialized(size_bytes: int) -> bytearray:
     """Returns a buffer that may contain old data. Pass on only the bytes that you have written."""
     if size_bytes <= _ZEROED_BYTES_MAX:
         return bytearray(size_bytes)
     buffer: bytearray = _new_bytearray(None, size_bytes)
     return buffer
-
-
-def as_c_string(data: bytes | bytearray | memoryview) -> object:
-    """Adapts a buffer for a C function that rejects views. A writable buffer is not copied.
-
-    Each size creates a ctypes type, so use this function only for a few different sizes.
-    """
-    if memoryview(data).readonly:
-        return bytes(data)
-    return (ctypes.c_char * len(data)).from_buffer(data)

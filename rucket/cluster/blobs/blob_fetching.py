@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader, BlobWriter
+    from rucket.ports.disk import Buffer
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore, SlotSource
     from rucket.ports.threads import Lock
@@ -47,7 +48,7 @@ _READS_IN_FLIGHT: Final = 2
 _PAGE_SIZE_BYTES: Final = 4096
 _SOURCE_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 
-_Chunks: TypeAlias = "Generator[tuple[bytes, int], None, None]"
+_Chunks: TypeAlias = "Generator[tuple[Buffer, int], None, None]"
 """The chunks of a file, each with the number of bytes that were fetched and are not yet charged."""
 
 _logger = logging.getLogger(__name__)
@@ -298,7 +299,7 @@ class BlobFetcher:
         Returns False if the source fails. Errors of the local device are raised.
         """
         blob_id, total_bytes = census.blob_id, 0
-        buffered: list[bytes] = []
+        buffered: list[Buffer] = []
         while True:
             try:
                 chunk, cost_bytes = next(chunks)

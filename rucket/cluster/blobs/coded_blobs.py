@@ -88,7 +88,7 @@ class FragmentReader:
         self.piece_size_bytes = coder.full_piece_size_bytes
         self.stripe_count = -(-fragment_size_bytes // self.piece_size_bytes)
 
-    def pieces(self, stripe: int) -> list[bytes]:
+    def pieces(self, stripe: int) -> list[memoryview]:
         """Returns enough distinct pieces of a stripe to decode the stripe.
 
         Raises:
@@ -112,7 +112,7 @@ class FragmentReader:
                 raise runs.pop().gathering.error()
         offset = (stripe - runs[0].stripes.start) * self.piece_size_bytes
         found = runs[0].gathering.found.values()
-        return [bytes(data[offset : offset + self.piece_size_bytes]) for data in found]
+        return [memoryview(data)[offset : offset + self.piece_size_bytes] for data in found]
 
     def _may_read_ahead(self) -> bool:
         if self._budget is None or self._reserved_bytes:

@@ -1,0 +1,85 @@
+"""The direct calls to ISA-L give the same bytes as PyECLib, which remains the fallback."""
+
+import random
+
+import pytest
+from pyeclib.ec_iface import ECDriver
+
+from rucket.cluster import erasure, isa_l
+from rucket.cluster.erasure import STRIPE_SIZE_BYTES, Coder, Profile
+from rucket.model.errors import CorruptionError
+
+STRIPE = random.Random(1).randbytes(STRIPE_SIZE_BYTES)
+
+
+def reference_pieces(profile):
+    driver = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type="isa_l_rs_cauchy")
+    return driver.encode(STRIPE)
+
+
+class HeadersOnly:
+    """A PyECLib driver that can no longer code anything."""
+
+    def __init__(self, driver):
+        self.get_metadata = driver.get_metadata
+
+
+@pytest.mark.parametrize("counts", [(2, 1), (2, 2), (3, 2), (4, 2), (7, 3), (8, 4), (16, 16)])
+def test_full_stripes_are_encoded_and_rebuilt_to_the_same_bytes_without_pyeclib(counts):
+    profile, rng = Profile(*counts), random.Random(2)
+    coder, expected = Coder(profile), reference_pieces(profile)
+    coder.encode(bytes(STRIPE_SIZE_BYTES))
+    coder._driver = HeadersOnly(coder._driver)
+
+    assert coder.encode(STRIPE) == expected
+    for number in range(profile.fragment_count):
+        others = rng.sample(expected[:number] + expected[number + 1 :], profile.data_count)
+        assert coder.rebuild(others, number) == expected[number]
+    last = [memoryview(each) for each in expected[-profile.data_count :]]
+    assert b"".join(coder.data_of(last)) == STRIPE
+
+
+def test_the_pieces_do_not_change_when_the_caller_reuses_its_buffer():
+    buffer, profile = bytearray(STRIPE), Profile(4, 2)
+
+    pieces = Coder(profile).encode(memoryview(buffer))
+    buffer[:] = bytes(len(buffer))
+
+    assert pieces == reference_pieces(profile)
+
+
+@pytest.mark.parametrize("fault", ["missing", "wrong"])
+def test_pyeclib_takes_over_if_the_library_is_missing_or_disagrees(monkeypatch, fault):
+    if fault == "missing":
+        monkeypatch.setattr(erasure, "load_library", lambda: None)
+    else:
+        monkeypatch.setattr(isa_l.CauchyCode, "compute", lambda *_: None)
+    coder, expected = Coder(Profile(4, 2)), reference_pieces(Profile(4, 2))
+
+    assert coder.encode(STRIPE) == expected
+    assert coder.rebuild(expected[2:], 0) == expected[0]
+
+
+def test_a_repeated_piece_does_not_count_twice():
+    coder, pieces = Coder(Profile(4, 2)), reference_pieces(Profile(4, 2))
+
+    with pytest.raises(CorruptionError):
+        coder.rebuild([pieces[1], pieces[1], pieces[2], pieces[3]], 0)
+
+
+@pytest.mark.parametrize(
+    ("sources", "target"),
+    [
+        ({0: bytes(64), 1: bytes(63)}, bytearray(64)),
+        ({0: bytes(64), 1: bytes(64)}, bytearray(63)),
+        ({0: bytes(64)}, bytearray(64)),
+        ({0: bytes(64), 4: bytes(64)}, bytearray(64)),
+        ({0: bytes(64), 1: bytes(64)}, bytes(64)),
+    ],
+)
+def test_buffers_that_do_not_fit_never_reach_the_library(sources, target):
+    code = isa_l.CauchyCode(isa_l.load_library(), 2, 2)
+    views = {number: memoryview(each) for number, each in sources.items()}
+
+    with pytest.raises(ValueError, match="differ in size"):
+        code.compute(views, {2: memoryview(target)})

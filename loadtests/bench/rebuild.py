@@ -140,8 +140,10 @@ def measure_store(deployment: Deployment, options: argparse.Namespace) -> Iterat
 
 
 def deployments(options: argparse.Namespace, folder: Path) -> Iterator[Deployment]:
-    """Yield the stores to compare, all with their default settings."""
+    """Yield the stores to compare. Their settings are the defaults, unless their names differ."""
     yield Rucket(folder, NODE_COUNT, tls=options.tls)
+    urgent = {"cluster": {"repair_priority": "high"}}
+    yield Rucket(folder, NODE_COUNT, name="Rucket, high priority", settings=urgent, tls=options.tls)
     if options.baseline:
         yield Rucket(folder, NODE_COUNT, name="Baseline", program=options.baseline, tls=options.tls)
     if options.minio:

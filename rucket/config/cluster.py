@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from itertools import combinations
-from typing import Annotated, Final, Self
+from typing import Annotated, Final, Literal, Self
 
 from pydantic import AfterValidator, Field, field_validator, model_validator
 
@@ -97,6 +97,9 @@ class ClusterSettings(Section):
         repair_max_bytes_per_s: maximum rate at which this node fetches missing replicas and
             fragments. Rebuilding a fragment fetches as many bytes as the whole blob has. 0 repairs
             as fast as the disks and the clients' latency allow.
+        repair_priority: with ``normal``, repair slows down when the clients' latency grows. With
+            ``high``, repair runs at full speed, as it always does for blobs without a spare replica
+            or fragment.
         out_after_s: time after which an unreachable node is marked out, so that the other nodes
             rebuild its replicas and fragments. The cluster must also be stable for this long before
             objects are re-encoded with more fragments. Use the same value on all nodes.
@@ -139,6 +142,7 @@ class ClusterSettings(Section):
     dns_server: str = ""
     ec2: Ec2Settings = Field(default_factory=Ec2Settings)
     repair_max_bytes_per_s: RateOrAutomatic = Field(default=0, ge=0, le=1 << 40)
+    repair_priority: Literal["normal", "high"] = "normal"
     out_after_s: float = Field(default=600.0, ge=1, le=31_536_000)
     repair_fill_max: float = Field(default=0.85, gt=0, le=1)
     location: Annotated[str, AfterValidator(_location)] = ""

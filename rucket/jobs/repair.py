@@ -6,7 +6,8 @@
     every blob has a spare       the governor sets the pace (`rucket.jobs.governor`)
     a blob has no spare          all threads work, and never yield to clients
 
-An operator's rate limit replaces the governor. That limit and the budget of all jobs always apply.
+An operator can give all repairs that priority. An operator's rate limit replaces the governor. That
+limit and the budget of all jobs always apply.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ class RepairJob:
         tasks: Has a thread for each concurrent transfer.
         bytes_per_s_max: The limit on the bytes fetched from other nodes, or 0 for automatic pacing.
         idle_s: The pause after a pass.
+        has_priority: Whether every repair is as urgent as that of a blob without a spare.
     """
 
     def __init__(
@@ -80,12 +82,15 @@ class RepairJob:
         throttle: Throttle,
         bytes_per_s_max: int,
         idle_s: float,
+        *,
+        has_priority: bool = False,
     ) -> None:
         self._tasks = tasks
         self._clock = clock
         self._repairer = repairer
         self._governor = governor
         self._idle_s = idle_s
+        self._has_priority = has_priority
         self._is_automatic = not bytes_per_s_max
         self._pacer = Pacer(clock, bytes_per_s_max, throttle)
         self._checking_pacer = Pacer(clock, bytes_per_s_max or CHECKING_BYTES_PER_S, throttle)
@@ -133,11 +138,14 @@ class RepairJob:
         pause_s = self._pacer.pause_s(cost_bytes)
         if self._is_governed():
             pause_s = max(pause_s, self._governor.pause_s(now_s() - started_s))
-        may_yield = not (self._is_automatic or repairer.is_urgent)
+        may_yield = not (self._is_automatic or self._is_urgent())
         return StepResult(pause_s, done_bytes, may_yield=may_yield)
 
+    def _is_urgent(self) -> bool:
+        return self._has_priority or self._repairer.is_urgent
+
     def _is_governed(self) -> bool:
-        return self._is_automatic and not self._repairer.is_urgent
+        return self._is_automatic and not self._is_urgent()
 
     def _concurrency(self) -> int:
         if not self._repairer.is_repairing:

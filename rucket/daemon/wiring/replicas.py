@@ -337,7 +337,16 @@ def build_replica_repair(
     rate, clock = settings.cluster.repair_max_bytes_per_s, resources.host.clock
     governor = governor or build_governor(resources, members)
     threads = resources.create_tasks(governor.intensity_max)
-    repair = RepairJob(threads, clock, repairer, governor, throttle, rate, _IDLE_INTERVAL_S)
+    repair = RepairJob(
+        threads,
+        clock,
+        repairer,
+        governor,
+        throttle,
+        rate,
+        _IDLE_INTERVAL_S,
+        has_priority=settings.cluster.repair_priority == "high",
+    )
     surplus = PacedCompaction(
         tasks,
         [surplus_remover],

@@ -61,11 +61,13 @@ class Node(SimulatedTasks):
             self.running_count -= 1
         return result
 
-    def mib_per_s(self, slowdown=None, *, limit=0, budget=0, duration_s=30):
+    def mib_per_s(self, slowdown=None, *, limit=0, budget=0, duration_s=30, has_priority=False):
         clock = SimulatedClock(self.scheduler, "maintenance")
         governor = Governor(self, clock, self, THREAD_COUNT)
         throttle = Throttle(clock, SimulatedThreads(self.process), budget)
-        job = RepairJob(self, clock, self, governor, throttle, limit, 1.0)
+        job = RepairJob(
+            self, clock, self, governor, throttle, limit, 1.0, has_priority=has_priority
+        )
 
         async def send_requests():
             while slowdown:
@@ -121,6 +123,13 @@ def test_a_blob_without_a_spare_does_not_yield():
 
     assert node.mib_per_s(severe, duration_s=5) == pytest.approx(THREAD_COUNT * THREAD_MIB_PER_S)
     assert not any(each.may_yield for each in node.results)
+
+
+def test_repair_with_priority_ignores_the_clients_but_not_an_explicit_limit():
+    rate = Node().mib_per_s(severe, duration_s=5, has_priority=True)
+    limited = Node().mib_per_s(severe, limit=10 * MIB, duration_s=5, has_priority=True)
+
+    assert (rate, limited) == pytest.approx((THREAD_COUNT * THREAD_MIB_PER_S, 10))
 
 
 @pytest.mark.parametrize("is_urgent", [False, True])

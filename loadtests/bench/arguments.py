@@ -7,6 +7,7 @@ from loadtests.bench.boto3_workloads import Boto3Requests
 from loadtests.bench.endpoints import Endpoint, EndpointError, parse_endpoint
 from loadtests.bench.listing_workloads import ListPages, Page
 from loadtests.bench.program import Benchmark
+from loadtests.bench.random_reads import add_random_reads_flag, random_reads_of
 from loadtests.bench.runner import Rounds, select
 from loadtests.bench.throughput import BASELINE
 from loadtests.bench.units import KIB, MIB, number_between, parse_pattern, parse_size
@@ -36,6 +37,7 @@ def create_parser() -> Benchmark:
     add("--quick", action="store_true", help="use short runs, which are too noisy to publish")
     add("--listed", type=_listed_counts, metavar="N,…", help="objects to list (default: 10000)")
     parser.add_count("--deleted", None, "objects to upload for each DELETE run (default: 5000)")
+    add_random_reads_flag(parser)
     add("--kept-bucket", metavar="NAME", help="bucket that keeps the listed objects between runs")
     add("--limits", action="store_true", help="compare with nginx and raw writes (needs wrk)")
     parser.add_path("--cpu-gate", "FILE", "exit with code 3 if CPU time exceeds this baseline")
@@ -77,6 +79,7 @@ def workloads_of(options: argparse.Namespace) -> list[workloads.Workload]:
         *map(workloads.PutObjects, options.sizes),
         *map(workloads.GetObjects, options.sizes),
         workloads.GetObjects(KIB, "HEAD"),
+        *random_reads_of(options),
         workloads.DeleteObjects(options.deleted or count // 2),
         workloads.ChunkedPuts(MIB),
         workloads.DeleteObjects(count, batch_count=WARP_BATCH_COUNT),

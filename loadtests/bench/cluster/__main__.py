@@ -17,6 +17,7 @@ from loadtests.bench.cluster.repair import fill, measure_loss
 from loadtests.bench.cluster.report import failover_result, loss_result
 from loadtests.bench.figures import summarize_samples
 from loadtests.bench.program import Benchmark, log, require_free_space
+from loadtests.bench.random_reads import add_random_reads_flag, random_reads_of
 from loadtests.bench.results import Result, combine
 from loadtests.bench.runner import Rounds, run_rounds, select
 from loadtests.bench.servers.deployment import Deployment
@@ -49,6 +50,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     ROUNDS.add_arguments(parser)
     add("--clients", type=positive_int, nargs="+", default=(16, 256), help="default: 16 256")
     add("--workloads", type=parse_pattern, metavar="REGEX", help="such as '16 clients PUT'")
+    add_random_reads_flag(parser)
     add(
         "--single-node",
         action=argparse.BooleanOptionalAction,
@@ -70,7 +72,8 @@ def throughput_workloads(client_counts: Sequence[int]) -> list[Workload]:
 
 def _measure(options: argparse.Namespace, folder: Path) -> Result:
     parts = options.only or PARTS
-    workloads = select(throughput_workloads(options.clients), options.workloads, "--workloads")
+    offered = [*throughput_workloads(options.clients), *random_reads_of(options)]
+    workloads = select(offered, options.workloads, "--workloads")
     results = []
     if "losses" in parts:
         results.append(loss_result(list(_measure_losses(options, folder))))

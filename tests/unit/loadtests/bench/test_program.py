@@ -81,6 +81,13 @@ def test_the_cpu_gate_fails_on_a_real_server(tmp_path):
 
 
 @pytest.mark.slow
+def test_an_iam_user_reads_random_objects(tmp_path):
+    assert main([*SHORT, "--random-reads=70", "--only=IAM user", f"--report={tmp_path}"]) == 0
+
+    assert "random GET 1 KiB of 70, IAM user" in next(tmp_path.glob("*.json")).read_text()
+
+
+@pytest.mark.slow
 def test_the_coded_benchmark_measures_every_row_with_and_without_tls(tmp_path):
     assert coded.main([*SHORT, "--stream-mib=8", "--idle-seconds=1", f"--report={tmp_path}"]) == 0
 

@@ -27,6 +27,7 @@ from rucket.daemon.wiring.build import (
     build_watermark_file,
     build_watermark_reader,
 )
+from rucket.daemon.wiring.immediate_reads import build_immediate_reads
 from rucket.daemon.wiring.listeners import malformed_request_response
 from rucket.daemon.wiring.regions import serve_regions
 from rucket.daemon.wiring.replicas import serve_replicas
@@ -121,6 +122,8 @@ async def main(
         parts.context.clock,
         parts.context.upload_memory,
     )
+    if build_console is None and tracing is None:
+        server.immediate_responder = build_immediate_reads(parts, s3_application)
     watermark_file = build_watermark_file(settings)
     # Publish the watermark before the first request, to protect the blobs that the request reads.
     await publish_watermark(parts.context, watermark_file)

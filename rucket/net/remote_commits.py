@@ -110,7 +110,7 @@ class RemoteCommits(Commits, Cluster):
         self._tasks = tasks
         self._timeout_s = timeout_s
         self._check_disk = check_disk
-        self._has_lease = has_lease
+        self.has_lease = has_lease
         self._unavailable_reason = ""
         self._connection: Connection | None = None
         self._waiting: dict[int, _PendingRequest] = {}
@@ -152,7 +152,7 @@ class RemoteCommits(Commits, Cluster):
 
     @override
     async def read_barrier(self) -> None:
-        if self._has_lease():
+        if self.has_lease():
             return
         try:
             await self._send_request(RequestKind.BARRIER, b"")

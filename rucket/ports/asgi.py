@@ -23,7 +23,7 @@ Source: asgi.readthedocs.io, HTTP 2.4.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]
@@ -60,6 +60,43 @@ class EarlyRefusals(Protocol):
 
     def response_to(self, data: bytes, remote: str) -> bytes | None:
         """Returns the whole HTTP response to a connection's first bytes, or None to serve them."""
+        ...
+
+
+class Peer(NamedTuple):
+    """The client of a request, with the same values as in the request's scope.
+
+    Attributes:
+        remote: the client's address and port, or an empty string if they are unknown.
+    """
+
+    remote: str
+    scheme: str
+    tls_version: str
+    cipher_suite: str
+
+
+class ImmediateResponder(Protocol):
+    """Lets an application serve a request without a task, as soon as its headers have arrived."""
+
+    def respond(
+        self,
+        method: str,
+        target: bytes,
+        headers: HeaderPairs,
+        peer: Peer,
+        date_line: bytes,
+        write: Callable[[bytes], None],
+    ) -> bool:
+        """Writes the whole HTTP response to a request without a body. Never waits.
+
+        Args:
+            target: the raw path and query.
+            date_line: the response's ``date`` header, without the line break.
+
+        Returns:
+            False if nothing was written. The server then passes the request to the application.
+        """
         ...
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, ParamSpec, Protocol, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Final, ParamSpec, Protocol, TypeAlias, TypeVar, TypeVarTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -302,6 +302,39 @@ class IndexReader(Protocol):
 
         Never hold a snapshot across an await, because it prevents old pages from being reclaimed.
         """
+        ...
+
+
+ReadSet: TypeAlias = tuple[tuple[int, int], ...]
+"""Identifies the versions of the rows that a `RecordingReader` has read."""
+
+
+class UntrackedReadError(Exception):
+    """A `RecordingReader` cannot detect changes to the requested rows, as in a scan."""
+
+
+class RecordingReader(IndexReader, Protocol):
+    """Reads single rows on the event loop, and can later report whether any of them has changed.
+
+    Each row is read on its own. The rows form a consistent snapshot only if `is_unchanged` holds
+    after the last read. Every read raises `UntrackedReadError` if it cannot be recorded.
+
+    Attributes:
+        has_loaded_rows: Whether a row since `begin` was not in this process's memory.
+    """
+
+    has_loaded_rows: bool
+
+    def begin(self) -> None:
+        """Starts a new recording. Do not yield to the event loop before calling `read_set`."""
+        ...
+
+    def read_set(self) -> ReadSet:
+        """Returns the rows that were read since `begin`, including rows that do not exist."""
+        ...
+
+    def is_unchanged(self, read_set: ReadSet) -> bool:
+        """Whether no transaction has changed the rows, or is about to. False may be spurious."""
         ...
 
 

@@ -57,6 +57,7 @@ from rucket.wire.http.request_target import (
 from rucket.wire.http.url_headers import with_query_headers
 from rucket.wire.iam import api as iam
 from rucket.wire.iam.sts import reject_unsupported_action
+from rucket.wire.immediate_reads import ImmediateReads
 from rucket.wire.minio import api as minio
 from rucket.wire.minio import errors as minio_errors
 from rucket.wire.request_admission import ContendedAdmission, is_iam_request
@@ -101,8 +102,10 @@ if TYPE_CHECKING:
 
     from rucket.policy.requester import Requester
     from rucket.ports.asgi import Receive, Scope, Send
+    from rucket.ports.index import RecordingReader
     from rucket.service.context import GatewayContext
     from rucket.wire.http.request_target import QueryParameters
+    from rucket.wire.immediate_reads import RenderHead
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.s3.request_audit import RequestAudit
     from rucket.wire.sigv4.signature import SigningContext
@@ -176,6 +179,20 @@ class S3Application:
         )
         self._health = HealthChecks(context)
         self._provisional_reads = provisional_reads(context)
+
+    def immediate_reads(
+        self, index: RecordingReader, render_head: RenderHead, is_allowed: Callable[[], bool]
+    ) -> ImmediateReads | None:
+        """Returns a responder for small reads that shares this application's admission control.
+
+        Returns None if reads may be forwarded to other regions or get an audit record. See
+        `ImmediateReads` for the arguments.
+        """
+        if self._context.peer_regions or (self._audit is not None and self._audit.records_reads):
+            return None
+        return ImmediateReads(
+            self._context, self._queue, self._observer, index, render_head, is_allowed
+        )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles one request."""

@@ -17,7 +17,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from loadtests.bench.calibration import measure_calibration_s
@@ -28,8 +28,9 @@ from rucket.config.sources import load_settings
 from rucket.daemon.process import tune_memory
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_node
+from rucket.daemon.wiring.immediate_reads import build_immediate_reads
 from rucket.devices.node_devices import prepare_node_devices
-from rucket.ports.asgi import Application, Message, Scope
+from rucket.ports.asgi import Application, ImmediateResponder, Message, Peer, Scope
 from rucket.ports.index import Index
 from rucket.service.context import ServiceContext
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
@@ -40,6 +41,7 @@ from tests.unit.in_process_client import Transfer
 
 CREDENTIALS = SigningCredentials("rucket", "rucket123")
 HOST = "127.0.0.1:9000"
+PEER = Peer("127.0.0.1:50000", "http", "", "")
 MESSAGE_SIZE_BYTES = 64 * 1024
 CONNECTION_COUNT = 16
 ROUND_COUNT = 5
@@ -76,11 +78,18 @@ class UnexpectedAnswerError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """Requests of one kind: `make` gives the method, target and body of the one with a number."""
+    """Requests of one kind: `make` gives the method, target and body of the one with a number.
+
+    Attributes:
+        is_immediate: Whether the requests go to the responder for small reads.
+        rewrites_objects: Whether each round first replaces the objects, so that none is cached.
+    """
 
     name: str
     count: int
     make: Callable[[int], tuple[str, str, bytes]]
+    is_immediate: bool = False
+    rewrites_objects: bool = False
 
 
 def cases(bodies: dict[int, bytes], scale: float) -> list[Case]:
@@ -96,6 +105,15 @@ def cases(bodies: dict[int, bytes], scale: float) -> list[Case]:
         Case("GET 1 KiB", 2000, read("GET", f"/bucket/{KIB}")),
         Case("HEAD 1 KiB", 2000, read("HEAD", f"/bucket/{KIB}")),
         Case("GET 1 KiB, guarded", 2000, read("GET", f"/guarded/{KIB}")),
+        Case("Cached GET", 2000, read("GET", f"/bucket/{KIB}"), is_immediate=True),
+        Case("Cached GET, guarded", 2000, read("GET", f"/guarded/{KIB}"), is_immediate=True),
+        Case(
+            "Uncached immediate GET",
+            500,
+            lambda number: ("GET", f"/bucket/fresh/{number}", b""),
+            is_immediate=True,
+            rewrites_objects=True,
+        ),
         Case("GET 64 KiB", 1000, read("GET", f"/bucket/{64 * KIB}")),
         Case("GET 1 MiB", 200, read("GET", f"/bucket/{MIB}")),
         Case("PUT 1 KiB", 1500, put(KIB)),
@@ -110,7 +128,7 @@ def cases(bodies: dict[int, bytes], scale: float) -> list[Case]:
             read("GET", "/bucket?list-type=2&prefix=folders/&delimiter=%2F"),
         ),
     ]
-    return [Case(case.name, max(1, int(case.count * scale)), case.make) for case in planned]
+    return [replace(case, count=max(1, int(case.count * scale))) for case in planned]
 
 
 def signed_scope(
@@ -152,6 +170,13 @@ class Client:
     ) -> None:
         self._application = application
         self.is_cold = is_cold
+        self.responder: ImmediateResponder | None = None
+
+    async def send_immediate(self, scope: Scope, _: bytes) -> None:
+        assert self.responder is not None
+        request = scope["method"], scope["raw_path"], scope["headers"]
+        if not self.responder.respond(*request, PEER, b"date: today", [].append):
+            raise UnexpectedAnswerError(f"{scope['path']} was left to the application")
 
     async def request(self, method: str, target: str, body: bytes = b"") -> None:
         await self.send(signed_scope(method, target, body), body)
@@ -206,6 +231,9 @@ async def serve(data_dir: Path) -> AsyncIterator[tuple[Client, ServiceContext, I
     try:
         assert parts.context.offloading_index is not None
         client = Client(make_app(parts.context, recorder), parts.context.offloading_index.is_needed)
+        # Any disk read would otherwise pass the uncached reads of five seconds to the application.
+        warm_application = make_app(replace(parts.context, offloading_index=None), recorder)
+        client.responder = build_immediate_reads(parts, warm_application)
         yield client, parts.context, node.index
     finally:
         parts.commits.close()
@@ -250,13 +278,16 @@ async def _fill(client: Client, bodies: dict[int, bytes], scale: float) -> None:
 async def _round(client: Client, case: Case, profile: cProfile.Profile | None) -> Cost:
     made = [case.make(number) for number in range(case.count)]
     scopes = [signed_scope(*request) for request in made]
+    if case.rewrites_objects:
+        await together(case.count, lambda n: client.request("PUT", made[n][1], bytes(KIB)))
+    send = client.send_immediate if case.is_immediate else client.send
     while client.is_cold():
         await asyncio.sleep(0.1)
     yard_s = measure_calibration_s() / 1000
     if profile is not None:
         profile.enable()
     started_s = time.process_time()
-    await together(case.count, lambda number: client.send(scopes[number], made[number][2]))
+    await together(case.count, lambda number: send(scopes[number], made[number][2]))
     cost_s = (time.process_time() - started_s) / case.count
     if profile is not None:
         profile.disable()

@@ -53,6 +53,15 @@ def test_what_one_server_answers_all_show_at_once(cluster: Cluster) -> None:
             assert listed["KeyCount"] == number + 1
 
 
+def test_a_cached_response_never_outlives_a_write_on_another_node(cluster: Cluster) -> None:
+    clients = [cluster.client(name) for name in NAMES]
+    for number in range(6):
+        body = b"%d" % number
+        clients[number % 3].put_object(Bucket="shared", Key="cached", Body=body)
+        for client in clients * 4:
+            assert client.get_object(Bucket="shared", Key="cached")["Body"].read() == body
+
+
 def test_small_replicas_are_packed_into_mirrors(cluster: Cluster) -> None:
     body, data_dir = os.urandom(20_000), str(cluster.servers["two"].data_dir)
 
@@ -175,6 +184,9 @@ def test_without_a_majority_nothing_is_promised(cluster: Cluster) -> None:
     cluster.client("one").put_object(Bucket="shared", Key="before", Body=b"x")
     for route in ("cluster", "cluster/read", "cluster?maintenance=true"):
         await_health(cluster, route, 200)
+    reader = cluster.client("one")
+    for _ in range(4):  # A cached response must be refused too.
+        reader.get_object(Bucket="shared", Key="before")["Body"].read()
     halted = [cluster.servers[name] for name in ("two", "three")]
     halted_processes = [each for server in halted for each in server.processes()]
     for process in halted_processes:

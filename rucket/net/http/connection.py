@@ -9,6 +9,9 @@
 In ENDING, incoming data is discarded for a while, so that the client can still read its response.
 The socket is read only while the next headers or more body data are needed. Pipelined requests wait
 in `_pending`, which is bounded. Source: RFC 9112 §9.
+
+A GET or HEAD that arrives alone and in one piece is first offered to the `ImmediateResponder`. If
+that sends the response, the connection stays in WAITING and its task does not wake up.
 """
 
 from __future__ import annotations
@@ -45,6 +48,7 @@ from rucket.ports.asgi import (
     KEEP_HEAD_OPEN,
     TLS_VERSION,
     ClientGoneError,
+    Peer,
 )
 
 if TYPE_CHECKING:
@@ -56,7 +60,7 @@ if TYPE_CHECKING:
     from rucket.net.http.proxy_header import ClientTls
     from rucket.net.http.request_body import BufferBudget
     from rucket.net.http.response_head import DateHeader
-    from rucket.ports.asgi import Application, HeaderPairs, Message, Scope
+    from rucket.ports.asgi import Application, HeaderPairs, ImmediateResponder, Message, Scope
 
 LINGER_S: Final = 2.0
 """How long a closing connection keeps reading and discarding data."""
@@ -75,6 +79,8 @@ _JOINED_BODY_BYTES_MAX = 16 * 1024
 """A body of up to this size is copied into the same buffer as its headers, which is cheaper than
 writing two buffers.
 """
+_IMMEDIATE_HEAD_BYTES_MAX = 8 * 1024
+_READ_METHODS = (b"GET ", b"HEAD ")
 _SPACE, _DELETE = 0x20, 0x7F
 _HEAD_END = b"\r\n\r\n"
 _HEAD_END_BYTES = len(_HEAD_END)
@@ -94,6 +100,7 @@ class ConnectionOwner(Protocol):
     limits: HttpLimits
     buffer_budget: BufferBudget
     date: DateHeader
+    immediate_responder: ImmediateResponder | None
 
     def opened(self, connection: Connection) -> bool:
         """Registers a connection that has just been accepted or has completed its handshake.
@@ -138,6 +145,8 @@ class Connection(asyncio.BufferedProtocol):
         self._searched_bytes = 0
         self._body: IncomingBody = _NO_BODY
         self._head: RequestHead | None = None
+        self._parsed_head: RequestHead | None = None  # of the request at the start of `_pending`
+        self._peer: Peer | None = None
         self._read_waiter: asyncio.Future[None] | None = None  # resolved when data arrives
         self._write_waiter: asyncio.Future[None] | None = None  # resolved when writing can resume
         self._client: tuple[str, int] | None = None
@@ -207,10 +216,60 @@ class Connection(asyncio.BufferedProtocol):
             return
         if self._is_closing:
             return
+        if self._shared.startswith(_READ_METHODS) and self._respond_immediately(nbytes):
+            return
         self._pending += self._shared_view[:nbytes]
         if len(self._pending) > self._owner.limits.head_size_bytes_max + _READ_BYTES:
             self._set_reading(enabled=False)
         self._wake()
+
+    def _respond_immediately(self, size_bytes: int) -> bool:
+        """Offers the shared buffer to the `ImmediateResponder`. Returns whether it responded."""
+        owner = self._owner
+        responder, limits = owner.immediate_responder, owner.limits
+        if (
+            responder is None
+            or self._head is not None
+            or self._pending
+            or not (self._keeps_alive and self._is_writable)
+            or not _HEAD_END_BYTES <= size_bytes <= _IMMEDIATE_HEAD_BYTES_MAX
+            or size_bytes > limits.head_size_bytes_max
+        ):
+            return False
+        data = self._shared_view[:size_bytes].tobytes()
+        if data.find(_HEAD_END) != size_bytes - _HEAD_END_BYTES:
+            return False
+        try:
+            head = self._parser.parse(data)
+        except MalformedRequestError:
+            return False  # The task parses the request again, and refuses it.
+        if (
+            head.has_body
+            or not head.keeps_alive
+            or head.is_http_1_0
+            or owner.is_over_limit(self)
+            or not responder.respond(
+                head.method,
+                head.target,
+                head.headers,
+                self._peer or self._peer_of(head),
+                owner.date.line,
+                self._transport.write,
+            )
+        ):
+            self._parsed_head = head
+            return False
+        self._deadline_s = self._loop.time() + limits.head_timeout_s
+        return True
+
+    def _peer_of(self, head: RequestHead) -> Peer:
+        scope = self._scope(head)
+        client = scope["client"]
+        remote = f"{client[0]}:{client[1]}" if client else ""
+        peer = Peer(remote, scope["scheme"], scope[TLS_VERSION], scope[CIPHER_SUITE])
+        if not self._proxies:  # A proxy's connection carries the requests of many clients.
+            self._peer = peer
+        return peer
 
     def _body_to_fill(self) -> SizedBody | None:
         """Returns the current request body if incoming bytes can go directly into its buffer."""
@@ -277,7 +336,9 @@ class Connection(asyncio.BufferedProtocol):
                 data = await self._next_head()
                 if data is None:
                     break
-                await self._handle_request(self._parser.parse(data))
+                head, self._parsed_head = self._parsed_head, None
+                await self._handle_request(head or self._parser.parse(data))
+                del head  # An idle connection must not retain the headers.
         except MalformedRequestError as error:
             self._refuse(error)
         except Exception as error:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.net.http.limits import HttpLimits
     from rucket.net.http.request_body import BufferBudget
     from rucket.net.http.request_head import MalformedRequestError
-    from rucket.ports.asgi import Application, EarlyRefusals, HeaderPairs
+    from rucket.ports.asgi import Application, EarlyRefusals, HeaderPairs, ImmediateResponder
     from rucket.ports.clock import Clock
 
 CHECK_INTERVAL_S: Final = 0.1
@@ -46,9 +46,13 @@ class HttpServer:
         render_refusal: builds the response headers and body for a malformed request.
         clock: provides the time for the date header.
         buffer_budget: the memory budget for request bodies.
+
+    Attributes:
+        immediate_responder: if set, is offered each GET and HEAD before the application.
     """
 
     connection_type: type[Connection] = Connection
+    immediate_responder: ImmediateResponder | None = None
 
     def __init__(
         self,

@@ -125,20 +125,34 @@ class AdmissionQueue:
         self._is_ticking = False
         self._late_s = math.inf if is_cpu_bound is None else -math.inf
 
-    def try_enter(self, now_s: float) -> Ticket | None:
-        """Admits a request whose user is not known yet, or returns None if a limit is contended.
+    def is_open(self, now_s: float) -> bool:
+        """Whether no limit is contended, so that any request may start at once.
 
-        This is the path of almost every request. Call `identify` once the user is known.
+        A request that then ends without yielding to the event loop needs no ticket, because no
+        other request can observe it in flight. Pass it to `count_immediate` instead.
         """
         if now_s > self._late_s:
             if self._is_ticking:
-                return None
+                return False
             self._start_ticking(now_s)
-        if (
-            self._waiting_count
-            or self._seated_count >= self._seats_max
-            or self._slots.total + self._unidentified_count >= self._slots.open_max
-        ):
+        return (
+            not self._waiting_count
+            and self._seated_count < self._seats_max
+            and self._slots.total + self._unidentified_count < self._slots.open_max
+        )
+
+    def count_immediate(self, user: str, started_s: float) -> None:
+        """Counts a request that was admitted by `is_open` and has ended."""
+        self._completed_count += 1
+        if user != self._last_user:
+            self._note_other_user(user, started_s)
+
+    def try_enter(self, now_s: float) -> Ticket | None:
+        """Admits a request whose user is not known yet, or returns None if a limit is contended.
+
+        Call `identify` once the user is known.
+        """
+        if not self.is_open(now_s):
             return None
         ticket = Ticket(now_s)
         self._unidentified_count += 1

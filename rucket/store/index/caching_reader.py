@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias, TypeVar
 
 from typing_extensions import override
 
-from rucket.ports.index import IndexReader, Table
+from rucket.ports.index import IndexReader, RecordingReader, Table, UntrackedReadError
 from rucket.store.index.change_tracking import CACHED_TABLES
 from rucket.store.index.row_versions import group_of
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractContextManager
 
-    from rucket.ports.index import FullRow, IndexDiskUsage, ReadSnapshot, Row, Snapshot
+    from rucket.ports.index import FullRow, IndexDiskUsage, ReadSet, ReadSnapshot, Row, Snapshot
     from rucket.store.index.row_versions import RowVersions
 
 T = TypeVar("T")
@@ -85,6 +85,10 @@ class CachingIndexReader(IndexReader):
         with self._index.snapshot() as snapshot:
             return find(_CachingSnapshot(snapshot, self._rows, newest))
 
+    def recording_reader(self) -> RecordingReader:
+        """Returns a reader that shares this cache and records the rows that it reads."""
+        return _RecordingReader(self._index, self._rows, self._row_versions)
+
 
 class _CachedRows:
     """A `Snapshot` over the cached rows.
@@ -101,26 +105,28 @@ class _CachedRows:
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
-        return self._find(table, key)[2]
+        row = self.find(table, key)
+        if row is None:
+            raise _CacheMissError
+        return row[2]
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes]:
         """See `Snapshot.get_with_attachment`."""
-        _, _, value, attachment = self._find(table, key)
-        if value is None or attachment is None:
+        row = self.find(table, key)
+        if row is None or row[2] is None or row[3] is None:
             raise _CacheMissError
-        return value, attachment
+        return row[2], row[3]
 
-    def _find(self, table: Table, key: bytes) -> _Entry:
+    def find(self, table: Table, key: bytes) -> _Entry | None:
+        """Returns a cached row if it is unchanged."""
         name = (table, key)
         row = self._young.get(name)
         if row is None:
             row = self._old.get(name)
             if row is None:
-                raise _CacheMissError
+                return None
             self.add(table, key, row)
-        if self._words[row[0]] > row[1]:
-            raise _CacheMissError
-        return row
+        return None if self._words[row[0]] > row[1] else row
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         """See `Snapshot.scan`."""
@@ -168,3 +174,78 @@ class _CachingSnapshot:
         if found is not None and table in CACHED_TABLES:
             self._rows.add(table, key, (group_of(table, key), self._newest, *found))
         return found
+
+
+class _RecordingReader(RecordingReader):
+    """Implements the `RecordingReader` port. This object is also the snapshot of every read."""
+
+    def __init__(self, index: IndexReader, rows: _CachedRows, row_versions: RowVersions) -> None:
+        self._index = index
+        self._rows = rows
+        self._row_versions = row_versions
+        self._words = row_versions.words
+        self._read: list[tuple[int, int]] = []
+        self.has_loaded_rows = False
+
+    @override
+    def begin(self) -> None:
+        self._read = []
+        self.has_loaded_rows = False
+
+    @override
+    def read_set(self) -> ReadSet:
+        return tuple(self._read)
+
+    @override
+    def is_unchanged(self, read_set: ReadSet) -> bool:
+        words = self._words
+        for group, newest in read_set:  # noqa: SIM110 - `all` is slower, and every read gets here
+            if words[group] > newest:
+                return False
+        return True
+
+    @override
+    def read(self, find: Callable[[Snapshot], T]) -> T:
+        return find(self)
+
+    @override
+    def snapshot(self) -> NoReturn:
+        raise UntrackedReadError
+
+    def get(self, table: Table, key: bytes) -> bytes | None:
+        """See `Snapshot.get`."""
+        row = self._rows.find(table, key) or self._load(table, key, with_attachment=False)
+        self._read.append(row[:2])
+        return row[2]
+
+    def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
+        """See `Snapshot.get_with_attachment`."""
+        row = self._rows.find(table, key)
+        if row is None or row[3] is None:
+            row = self._load(table, key, with_attachment=True)
+        self._read.append(row[:2])
+        return None if row[2] is None or row[3] is None else (row[2], row[3])
+
+    def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> NoReturn:
+        """Always fails, because a later insertion into the range would not be detected."""
+        raise UntrackedReadError(table, start, stop, limit)
+
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> NoReturn:
+        """Always fails, like `scan`."""
+        raise UntrackedReadError(table, start, limit)
+
+    def _load(self, table: Table, key: bytes, *, with_attachment: bool) -> _Entry:
+        if table not in CACHED_TABLES:
+            raise UntrackedReadError(table)
+        newest = self._row_versions.newest
+        value: bytes | None
+        with self._index.snapshot() as snapshot:
+            if with_attachment:
+                value, attachment = snapshot.get_with_attachment(table, key) or (None, None)
+            else:
+                value, attachment = snapshot.get(table, key), None
+        row = group_of(table, key), newest, value, attachment
+        if value is not None or table is Table.META:
+            self._rows.add(table, key, row)
+            self.has_loaded_rows = True
+        return row

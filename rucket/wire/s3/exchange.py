@@ -37,6 +37,7 @@ Draining the body ensures that the client reads the response.
 """
 
 DISCARD_TIMEOUT_S = 5.0
+REQUEST_ID: Final = b"x-amz-request-id"
 
 _FORBIDDEN = 403
 _CHUNKS_PER_YIELD = 8
@@ -109,7 +110,7 @@ class Exchange:
         self.scheme: str = scope["scheme"]
         self.raw_path: bytes = scope["raw_path"]
         self.raw_query: bytes = scope["query_string"]
-        self.headers = _decode_headers(scope["headers"])
+        self.headers = decode_headers(scope["headers"])
         self.incoming = IncomingBytes(
             receive, self.headers, context.tasks, context.clock, context.settings
         )
@@ -142,22 +143,14 @@ class Exchange:
         self.deleted = response.deleted
         if response.key:
             self.form_key, self.requester_id = response.key, response.requester_id
-        headers = _encode_headers(response.headers)
-        headers += (
-            (b"x-amz-request-id", self.request_id.encode()),
-            (b"x-amz-id-2", host_id.encode()),
-            _SERVER,
-        )
-        if self.bucket_region:
-            headers.append((b"x-amz-bucket-region", self.bucket_region))
+        headers = encode_response_headers(response, self.request_id, host_id, self.bucket_region)
         if status == _FORBIDDEN and self.trail is not None:
             headers += denial_header(self.trail, self.operation, self.headers)
         body = response.body
         if not isinstance(body, _BUFFERS):
             await self._stream(status, headers, body)
             return
-        if status not in _WITHOUT_CONTENT_LENGTH and _CONTENT_LENGTH not in dict(headers):
-            headers.append((_CONTENT_LENGTH, b"%d" % len(body)))
+        add_content_length(headers, status, len(body))
         if self.method == "HEAD":
             body = b""
         incoming = self.incoming
@@ -212,7 +205,24 @@ async def close_chunks(chunks: AsyncIterator[Buffer]) -> None:
         await close()
 
 
-def _decode_headers(pairs: HeaderPairs) -> dict[str, str]:
+def encode_response_headers(
+    response: S3Response, request_id: str, host_id: str, bucket_region: bytes
+) -> HeaderPairs:
+    """Returns the headers of an operation, followed by the headers that every response has."""
+    headers = _encode_headers(response.headers)
+    headers += ((REQUEST_ID, request_id.encode()), (b"x-amz-id-2", host_id.encode()), _SERVER)
+    if bucket_region:
+        headers.append((b"x-amz-bucket-region", bucket_region))
+    return headers
+
+
+def add_content_length(headers: HeaderPairs, status: int, size_bytes: int) -> None:
+    """Adds the length of a complete body, unless the operation has set it or must not."""
+    if status not in _WITHOUT_CONTENT_LENGTH and _CONTENT_LENGTH not in dict(headers):
+        headers.append((_CONTENT_LENGTH, b"%d" % size_bytes))
+
+
+def decode_headers(pairs: HeaderPairs) -> dict[str, str]:
     """Decodes the headers, which have lowercase names, and joins the values of repeated headers."""
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in pairs}
     if len(headers) < len(pairs):

@@ -65,6 +65,11 @@ class RequestAudit:
         self._queues = queues
         self._scope = scope
 
+    @property
+    def records_reads(self) -> bool:
+        """Whether a successful GET or HEAD gets a record."""
+        return self._scope == "all"
+
     def begin(self, exchange: Exchange) -> None:
         """Associates the current task with this request, so that the audit log can attribute the
         task's changes to the request.
@@ -106,7 +111,7 @@ class RequestAudit:
             return False
         is_read = exchange.method in {"GET", "HEAD"} and not exchange.form
         is_read |= exchange.operation == "GetCallerAccess"  # The console sends it for every page.
-        return self._scope == "all" or not is_read or exchange.status == HTTPStatus.FORBIDDEN
+        return self.records_reads or not is_read or exchange.status == HTTPStatus.FORBIDDEN
 
 
 class _Request:

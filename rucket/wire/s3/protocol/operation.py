@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher
     from rucket.wire.s3.protocol.put_guard import PutGuard
+    from rucket.wire.s3.protocol.request_conditions import RequestConditions
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
 
@@ -93,6 +94,8 @@ class S3Request(msgspec.Struct, frozen=True):
         trail: receives the authorization decisions, for the audit log.
         owner_accounts: see `Access.owner_accounts`.
         version: the version that ``versionId`` refers to, once it has been resolved.
+        read_condition: if set, supplies the value of every policy condition key. See
+            `rucket.wire.s3.isolated_reads`.
     """
 
     method: str
@@ -116,6 +119,7 @@ class S3Request(msgspec.Struct, frozen=True):
     trail: DecisionTrail | None = None
     owner_accounts: dict[str, str] = msgspec.field(default_factory=dict)
     version: VersionName | None = None
+    read_condition: Callable[[RequestConditions, str], Sequence[str] | None] | None = None
 
 
 class S3Response(msgspec.Struct):

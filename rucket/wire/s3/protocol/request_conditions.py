@@ -56,6 +56,8 @@ class RequestConditions(msgspec.Struct, frozen=True, eq=False):
     def values(self, key: str) -> Sequence[str] | None:
         """Returns the values of a condition key, or None if the key is absent from the request."""
         request, name = self.request, key.lower()
+        if request.read_condition is not None:
+            return request.read_condition(self, key)
         if name.startswith(_REQUEST_TAG):
             value = _tags(request).get(key[len(_REQUEST_TAG) :])
         elif name == "s3:requestobjecttagkeys":

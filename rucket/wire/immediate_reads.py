@@ -1,0 +1,233 @@
+"""Serves small plain reads in the HTTP server's read callback, and caches their responses.
+
+::
+
+    plain? ─ admit ─ lease? ─ authenticate ─┬─ cached, and nothing has changed ──┬─ write ─ report
+       │       │       │           │        └─ run the operation in isolation ───┘
+       └───────┴───────┴───────────┴──────────────────┴──> the application serves the request
+
+This module decides nothing about permissions. It calls the application's authentication for every
+request, and the application's operation for every response that it has not cached. It sends only
+successful responses. In any other case it declines, and the application starts from the beginning.
+
+A cached response is sent if the requester, the index rows and the condition values are those that
+produced it (`rucket.wire.s3.isolated_reads`). A response is cached only if its rows were already in
+memory, so a scan of a large bucket does not evict the frequently read objects.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, TypeAlias
+from weakref import ref
+
+from rucket.ports.asgi import HeaderPairs
+from rucket.wire.admin.api import ADMIN_BUCKETS
+from rucket.wire.http.request_target import bucket_of_host, parse_query, resolve_path
+from rucket.wire.minio import api as minio
+from rucket.wire.s3.authentication import authenticate
+from rucket.wire.s3.exchange import (
+    REQUEST_ID,
+    add_content_length,
+    decode_headers,
+    encode_response_headers,
+)
+from rucket.wire.s3.isolated_reads import (
+    NEUTRAL_HEADERS,
+    SELECTING_HEADERS,
+    IsolatedReads,
+    NotIsolatedError,
+    PlainRead,
+)
+from rucket.wire.s3.protocol.request_observer import RequestReport
+from rucket.wire.s3.response_cache import CachedResponse, ResponseCache
+from rucket.wire.s3.routing import find_route
+from rucket.wire.s3.s3_control import is_s3_control
+from rucket.wire.sigv4.canonical_request import SignedRequest
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket.ports.asgi import Peer
+    from rucket.ports.index import RecordingReader
+    from rucket.service.context import ServiceContext
+    from rucket.service.overload.admission_queue import AdmissionQueue
+    from rucket.wire.http.request_target import RequestTarget
+    from rucket.wire.s3.protocol.request_observer import RequestObserver
+    from rucket.wire.s3.response_cache import CacheKey
+
+RenderHead: TypeAlias = Callable[[int, HeaderPairs, bytes], bytes]
+"""Serializes a status, the headers and the date line, which directly follows the status line."""
+
+SKIPPED_COUNT_MAX: Final = 60
+"""After a failed attempt, up to this many uncached reads go straight to the application.
+
+A failed attempt repeats work, so reads of large or missing objects would otherwise become slower.
+"""
+
+_PLAIN_HEADERS: Final = NEUTRAL_HEADERS.union(SELECTING_HEADERS)
+_PLAIN_QUERIES: Final = {query: parse_query(query) for query in (b"", b"x-id=GetObject")}
+"""The SDKs for Go and JavaScript name the operation in the query."""
+
+_RESERVED_BUCKETS: Final = ADMIN_BUCKETS | {minio.BUCKET}
+_BODY_BYTES_MAX: Final = 64 * 1024
+_REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "
+
+
+class ImmediateReads:
+    """Implements `ImmediateResponder` for GetObject and HeadObject.
+
+    Args:
+        index: reads the same rows as ``context.index``.
+        is_allowed: returns whether reads may bypass the application now. In a cluster, this
+            requires a read lease, under which a read barrier would return at once.
+    """
+
+    def __init__(
+        self,
+        context: ServiceContext,
+        queue: AdmissionQueue,
+        observer: RequestObserver,
+        index: RecordingReader,
+        render_head: RenderHead,
+        is_allowed: Callable[[], bool],
+    ) -> None:
+        self._context = context
+        self._queue = queue
+        self._observer = observer
+        self._index = index
+        self._render_head = render_head
+        self._is_allowed = is_allowed
+        self._isolated = IsolatedReads(context, index)
+        self._cache = ResponseCache()
+        self._region = context.settings.region.encode()
+        self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+        self._backoff_count = self._left_to_skip = 0
+
+    def respond(
+        self,
+        method: str,
+        target: bytes,
+        headers: HeaderPairs,
+        peer: Peer,
+        date_line: bytes,
+        write: Callable[[bytes], None],
+    ) -> bool:
+        """See `ImmediateResponder.respond`."""
+        context, clock = self._context, self._context.clock
+        started_s = clock.monotonic_s()
+        raw_path, _, raw_query = target.partition(b"?")
+        if raw_query not in _PLAIN_QUERIES or not self._queue.is_open(started_s):
+            return False
+        fields = decode_headers(headers)
+        if not (_PLAIN_HEADERS.issuperset(fields) and self._is_allowed()):
+            return False
+        # The credential only keeps the entries of different users apart. It proves nothing.
+        credential = (
+            fields["authorization"].partition("/")[0] if "authorization" in fields else None
+        )
+        key = (method, target, credential, *map(fields.get, SELECTING_HEADERS))
+        entry = self._cache.get(key)
+        if entry is None and self._left_to_skip:
+            self._left_to_skip -= 1
+            return False
+        received_ms = clock.wall_ms()
+        try:
+            resolved = self._resolve(raw_path, fields) if entry is None else entry.target
+            if resolved is None:
+                return False
+            signed = SignedRequest(method, raw_path, raw_query, fields)
+            host_bucket = (resolved.bucket or "") if resolved.is_virtual_host else ""
+            authenticated = authenticate(context, signed, received_ms, host_bucket)
+            requester, query = authenticated.requester, _PLAIN_QUERIES[raw_query]
+            read = PlainRead(
+                method, raw_path, resolved, query, fields, requester, peer, received_ms
+            )
+            if not (
+                entry is not None
+                and entry.requester() is requester
+                and self._index.is_unchanged(entry.rows)
+                and (
+                    not entry.conditions
+                    or self._isolated.has_same_conditions(read, entry.conditions)
+                )
+            ):
+                if entry is not None:
+                    self._cache.discard(key)
+                if context.offloading_index is not None and context.offloading_index.is_needed():
+                    return False  # Reading a row could block the event loop.
+                entry = self._run_operation(key, read)
+        except Exception:  # noqa: BLE001 - the application repeats the request and reports errors
+            self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
+            self._left_to_skip = self._backoff_count
+            return False
+        request_id = context.random.token_bytes(8).hex().upper()
+        write(b"".join((entry.status_line, date_line, entry.head, request_id.encode(), entry.tail)))
+        self._queue.count_immediate(requester.share_name, started_s)
+        duration_s = clock.monotonic_s() - started_s
+        self._observer.finished(
+            RequestReport(
+                finished_ms=received_ms + int(duration_s * 1000),
+                request_id=request_id,
+                remote=peer.remote,
+                access_key_id=authenticated.access_key_id,
+                operation=entry.operation,
+                method=method,
+                target=(target if raw_query else raw_path).decode("latin-1"),
+                status=entry.status,
+                error_code="",
+                request_bytes=0,
+                response_bytes=entry.body_size_bytes,
+                duration_s=duration_s,
+                turnaround_s=duration_s,
+                bucket=resolved.bucket or "",
+                requester_id=requester.logged_name,
+                headers=fields,
+                response_headers=entry.headers,
+                cipher_suite=peer.cipher_suite,
+                tls_version=peer.tls_version,
+            )
+        )
+        return True
+
+    def _resolve(self, raw_path: bytes, headers: Mapping[str, str]) -> RequestTarget | None:
+        """Returns the object that a request addresses, or None if it may address anything else."""
+        host_bucket = bucket_of_host(headers.get("host", ""), self._context.settings.host_names)
+        if (host_bucket is not None and host_bucket.is_website) or is_s3_control(raw_path, headers):
+            return None
+        target = resolve_path(raw_path, host_bucket)
+        # The meaning of a leading slash depends on the bucket.
+        if not target.key or target.key[0] == "/" or target.bucket in _RESERVED_BUCKETS:
+            return None
+        return target
+
+    def _run_operation(self, key: CacheKey, read: PlainRead) -> CachedResponse:
+        """Runs the operation and renders its response. See `IsolatedReads.run` for the errors."""
+        route = find_route(read.method, read.target, read.query, read.headers)
+        result = self._isolated.run(route, read)
+        response, body = result.response, result.response.body
+        if not isinstance(body, bytes) or len(body) > _BODY_BYTES_MAX:
+            raise NotIsolatedError
+        headers = encode_response_headers(response, "", self._host_id, self._region)
+        add_content_length(headers, response.status, len(body))
+        rendered = self._render_head(response.status, headers, b"")
+        date_at = rendered.index(b"\n") + 1
+        request_id_at = rendered.rindex(_REQUEST_ID_LINE) + len(_REQUEST_ID_LINE)
+        entry = CachedResponse(
+            ref(read.requester),
+            result.rows,
+            tuple(result.conditions.items()),
+            read.target,
+            route.name,
+            response.status,
+            rendered[:date_at],
+            rendered[date_at:request_id_at],
+            rendered[request_id_at:] + body,
+            response.headers,
+            len(body),
+        )
+        if not self._index.has_loaded_rows:
+            self._cache.put(key, entry)
+        self._backoff_count = 0
+        return entry

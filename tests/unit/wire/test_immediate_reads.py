@@ -1,0 +1,211 @@
+"""Immediate reads: what is cached, what is left to the application, and what bounds the cache."""
+
+import json
+import tracemalloc
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from rucket.net.http.response_head import render_response_head
+from rucket.ports.index import Table, UntrackedReadError
+from rucket.state.rows import find_bucket, object_row_key
+from rucket.wire import immediate_reads
+from rucket.wire.app import make_app
+from rucket.wire.s3.request_audit import RequestAudit
+from rucket.wire.s3.response_cache import ResponseCache
+from tests.unit.fakes import SETTINGS
+from tests.unit.wire.twin_gateways import Read, Twins
+
+READ = Read("/bucket/key")
+
+
+async def _fill(twins):
+    await twins.write("PUT", "/bucket")
+    await twins.write("PUT", "/bucket/key", b"first")
+
+
+async def _ways(twins, *reads):
+    ways = []
+    for read in reads:
+        await twins.read(read)
+        ways.append(twins.caching.served_by)
+    return ways
+
+
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+async def test_the_third_read_is_cached_until_the_object_changes(method):
+    read = replace(READ, method=method)
+    async with Twins() as twins:
+        await _fill(twins)
+        assert await _ways(twins, read, read, read) == ["operation", "operation", "cache"]
+
+        await twins.write("PUT", "/bucket/other", b"unrelated")
+        assert await _ways(twins, read) == ["cache"]
+
+        await twins.write("PUT", "/bucket/key", b"second")
+        assert await _ways(twins, read, read, read) == ["operation", "operation", "cache"]
+
+
+async def test_a_cached_response_needs_a_valid_signature():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+
+        wrong = replace(READ.credentials, secret_access_key="wrong")
+        assert await twins.read(replace(READ, credentials=wrong)) == 403
+        assert await twins.read(replace(READ, credentials=None)) == 403
+        assert await twins.read(replace(READ, skew_ms=-16 * 60_000)) == 403
+
+
+async def test_a_public_object_is_cached_only_for_the_allowed_addresses():
+    statement = {
+        "Effect": "Allow",
+        "Principal": "*",
+        "Action": "s3:GetObject",
+        "Resource": "arn:aws:s3:::bucket/*",
+        "Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.1/32"}},
+    }
+    read = replace(READ, credentials=None)
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.write("PUT", "/bucket?policy", json.dumps({"Statement": [statement]}).encode())
+        await twins.cache(read)
+
+        assert await twins.read(replace(read, address="10.0.0.2")) == 403
+
+
+async def test_without_a_lease_the_application_serves_a_cached_read():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+
+        twins.caching.is_allowed = False
+        assert await _ways(twins, READ) == ["application"]
+        twins.caching.is_allowed = True
+        assert await _ways(twins, READ) == ["cache"]
+
+
+async def test_a_row_that_is_about_to_change_is_not_served_immediately():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        bucket = twins.index.read(lambda snapshot: find_bucket(snapshot, "bucket"))
+
+        twins.row_versions.begin()
+        twins.row_versions.mark_changed(Table.OBJECTS, object_row_key(bucket.bucket_id, "key"))
+
+        assert await _ways(twins, READ) == ["application"]
+
+
+async def test_a_cached_read_is_refused_when_the_gateway_is_full():
+    async with Twins(replace(SETTINGS, requests_in_flight_max=1)) as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        upload = Read("/bucket/new", method="PUT", headers={"content-length": "5"})
+        twins.caching.feed(upload.encode(twins.clock.wall_ms()), "10.0.0.2")
+
+        await twins.caching.exchange(replace(READ, target="/minio/health/live"))
+        _, report = await twins.caching.exchange(READ)
+
+        assert report.error_code == "SlowDown"
+
+
+@pytest.mark.parametrize("split", [None, 20])
+async def test_pipelined_and_split_requests_get_their_responses_in_order(split):
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        gateway, now_ms = twins.caching, twins.clock.wall_ms()
+        first = Read("/bucket/missing").encode(now_ms)
+
+        for data in filter(None, (first[:split], first[split:] if split else b"")):
+            gateway.feed(data)
+        gateway.feed(READ.encode(now_ms))
+        gateway.feed(READ.encode(now_ms) * 2)
+
+        assert [(await gateway.next_report()).status for _ in range(4)] == [404, 200, 200, 200]
+
+
+async def test_a_client_that_does_not_read_gets_no_immediate_response():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        gateway = twins.caching
+        gateway.written.clear()
+
+        gateway.connection().pause_writing()
+        gateway.feed(READ.encode(twins.clock.wall_ms()))
+
+        assert not gateway.written
+
+
+async def test_a_request_to_close_the_connection_is_left_to_the_application():
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+
+        assert await _ways(twins, replace(READ, headers={"connection": "close"})) == ["application"]
+
+
+async def test_reads_of_large_objects_are_rarely_attempted():
+    large = Read("/bucket/large")
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.write("PUT", large.target, bytes(9000))
+        await twins.cache(READ)
+        before = twins.caching.run_count
+
+        assert set(await _ways(twins, *[large] * 200)) == {"application"}
+
+        assert twins.caching.run_count - before < 10
+        assert await _ways(twins, READ) == ["cache"]
+        await twins.cache(replace(READ, method="HEAD"))
+
+
+@pytest.mark.parametrize(("scope", "is_used"), [("all", False), ("writes", True)])
+async def test_the_application_serves_every_read_that_is_audited(scope, is_used):
+    async with Twins() as twins:
+        context = twins.caching.context
+        application = make_app(context, audit=RequestAudit(context, [], scope))
+
+        reads = application.immediate_reads(
+            context.index.recording_reader(), render_response_head, lambda: True
+        )
+
+        assert (reads is not None) == is_used
+
+
+async def test_reads_whose_changes_cannot_be_detected_are_not_recorded():
+    async with Twins() as twins:
+        index = twins.caching.context.index.recording_reader()
+
+        with pytest.raises(UntrackedReadError):
+            index.read(lambda snapshot: snapshot.scan(Table.OBJECTS, b"", None, 1))
+        with pytest.raises(UntrackedReadError):
+            index.read(lambda snapshot: snapshot.get(Table.UPLOADS, b"key"))
+        with pytest.raises(UntrackedReadError):
+            index.snapshot()
+
+
+@pytest.mark.parametrize("padding", [0, 4000])
+async def test_clients_cannot_grow_the_cache_beyond_its_limit(padding, monkeypatch):
+    limit_bytes = 128 * 1024
+    caches = [ResponseCache(limit_bytes)]
+    monkeypatch.setattr(immediate_reads, "ResponseCache", partial(caches.__getitem__, 0))
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        tracemalloc.start()
+        try:
+            for number in range(150):
+                tag = f'"{number}{"x" * padding}"'
+                await twins.caching.exchange(replace(READ, headers={"if-none-match": tag}))
+            await twins.cache(replace(READ, headers={"if-none-match": tag}))
+            filled_bytes = tracemalloc.get_traced_memory()[0]
+            caches[0].__init__(limit_bytes)
+            freed_bytes = filled_bytes - tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+
+    assert 0 < freed_bytes < limit_bytes

@@ -55,18 +55,21 @@ _GET_WITH_ATTACHMENT = {
     table: f"SELECT value, attachment, {_SELECT_OVERFLOW[table]} FROM t{table} WHERE key = ?"  # noqa: S608
     for table in Table
 }
+# If a limit is a bare parameter, SQLite compiles the statement again for each execution, so that it
+# can plan with the value. That takes longer than a short scan.
+_IN_ORDER: Final = "ORDER BY key LIMIT ? + 0"
 _SCAN = {
-    table: f"SELECT key, value FROM t{table} WHERE key >= ? AND key < ? ORDER BY key LIMIT ?"  # noqa: S608
+    table: f"SELECT key, value FROM t{table} WHERE key >= ? AND key < ? {_IN_ORDER}"  # noqa: S608
     for table in Table
 }
 _SCAN_TO_END = {
-    table: f"SELECT key, value FROM t{table} WHERE key >= ? ORDER BY key LIMIT ?"  # noqa: S608
+    table: f"SELECT key, value FROM t{table} WHERE key >= ? {_IN_ORDER}"  # noqa: S608
     for table in Table
 }
 _SCAN_WITH_ATTACHMENTS = {
     table: f"""
         SELECT key, value, attachment, {_SELECT_OVERFLOW[table]} FROM t{table}
-        WHERE key >= ? ORDER BY key LIMIT ?"""  # noqa: S608
+        WHERE key >= ? {_IN_ORDER}"""  # noqa: S608
     for table in Table
 }
 # Performs one seek per group, entirely within SQLite. The next seek key is the current key up to
@@ -89,7 +92,7 @@ _SCAN_GROUPS = {
                             + instr(substr(found.key, :offset + 1), :mark)) || :behind AS BLOB)
                         END
                     ORDER BY key LIMIT 1)
-            FROM found WHERE found.key IS NOT NULL LIMIT :limit
+            FROM found WHERE found.key IS NOT NULL LIMIT :limit + 0
         )
         SELECT found.key, t{table}.value FROM found
         CROSS JOIN t{table} ON t{table}.key = found.key"""  # noqa: S608

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptRowError
-from rucket.ports.index import Table
+from rucket.ports.index import KeyGrouping, Table
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.index.sqlite_rows import ATTACHMENT_IN_ROW_BYTES_MAX
+from rucket.store.index.sqlite_rows import ATTACHMENT_IN_ROW_BYTES_MAX, SqliteRows
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -237,3 +237,20 @@ def test_rows_are_those_of_a_dictionary_whatever_lies_apart(
 
     assert found == [(key, *expected[key]) for key in sorted(expected)]
     assert problems == []
+
+
+@pytest.mark.usefixtures("index")
+def test_a_repeated_scan_is_not_compiled_again(path: str) -> None:
+    connection, compiled = apsw.Connection(path), []
+    connection.authorizer = lambda *step: compiled.append(step) or apsw.SQLITE_OK
+    rows = SqliteRows(connection)
+
+    for limit in (2, 1):
+        compiled.clear()
+        assert len(rows.scan(Table.OBJECTS, b"", b"z", limit)) == limit
+        assert len(rows.scan(Table.OBJECTS, b"", None, limit)) == limit
+        assert len(rows.scan_with_attachments(Table.OBJECTS, b"", limit)) == limit
+        assert len(rows.scan_groups(Table.OBJECTS, b"", b"z", KeyGrouping(b"/", 0), limit)) == limit
+    connection.close()
+
+    assert not compiled

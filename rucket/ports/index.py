@@ -252,6 +252,11 @@ class IndexReader(Protocol):
         with self.snapshot() as snapshot:
             return find(snapshot)
 
+    def read_row(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
+        """Returns the current value and attachment of one row, which needs no transaction."""
+        with self.snapshot() as snapshot:
+            return snapshot.get_with_attachment(table, key)
+
     def get_all(self, table: Table, keys: Sequence[bytes]) -> list[bytes | None]:
         """Returns values from one snapshot. A remote index needs no transaction for this."""
         with self.snapshot() as snapshot:

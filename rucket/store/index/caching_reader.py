@@ -239,10 +239,10 @@ class _RecordingReader(RecordingReader):
             raise UntrackedReadError(table)
         newest = self._row_versions.newest
         value: bytes | None
-        with self._index.snapshot() as snapshot:
-            if with_attachment:
-                value, attachment = snapshot.get_with_attachment(table, key) or (None, None)
-            else:
+        if with_attachment:
+            value, attachment = self._index.read_row(table, key) or (None, None)
+        else:
+            with self._index.snapshot() as snapshot:
                 value, attachment = snapshot.get(table, key), None
         row = group_of(table, key), newest, value, attachment
         if value is not None or table is Table.META:

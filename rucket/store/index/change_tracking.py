@@ -37,7 +37,7 @@ class ChangeTrackingIndex:
         self._index = index
         self._row_versions = row_versions
         self.snapshot = index.snapshot
-        self.read = index.read
+        self.read, self.read_row = index.read, index.read_row
         self.look_up, self.resolve = index.look_up, index.resolve
         self.query, self.offload = index.query, index.offload
         self.has_current_lookups = index.has_current_lookups

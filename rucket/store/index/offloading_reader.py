@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from rucket.ports.clock import Clock
-    from rucket.ports.index import ReadSnapshot
+    from rucket.ports.index import ReadSnapshot, Table
     from rucket.store.index.sqlite_index import SqliteIndexReader
 
 T = TypeVar("T")
@@ -93,6 +93,13 @@ class _WatchedReader(IndexReader):
     @override
     def snapshot(self) -> _WatchedReader:
         return self
+
+    @override
+    def read_row(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
+        count = self._offloading.disk_read_count()
+        row = self._index.read_row(table, key)
+        self._offloading.check_for_disk_reads(count)
+        return row
 
     def __enter__(self) -> ReadSnapshot:
         self._count = self._offloading.disk_read_count()

@@ -223,6 +223,14 @@ class SqliteIndexReader(IndexReader):
         return self._snapshots
 
     @override
+    def read_row(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
+        try:
+            return self._rows.get_with_attachment(table, key)
+        except (apsw.Error, UnicodeDecodeError) as error:
+            _SqliteErrors(self._path).translate(error)
+            raise
+
+    @override
     def disk_usage(self) -> IndexDiskUsage:
         with _SqliteErrors(self._path):
             page_count, _ = _count_pages(self._connection)

@@ -38,6 +38,7 @@ Draining the body ensures that the client reads the response.
 
 DISCARD_TIMEOUT_S = 5.0
 REQUEST_ID: Final = b"x-amz-request-id"
+REQUEST_ID_BYTES: Final = 8
 
 _FORBIDDEN = 403
 _CHUNKS_PER_YIELD = 8
@@ -114,7 +115,7 @@ class Exchange:
         self.incoming = IncomingBytes(
             receive, self.headers, context.tasks, context.clock, context.settings
         )
-        self.request_id = context.random.token_bytes(8).hex().upper()
+        self.request_id = context.random.token_bytes(REQUEST_ID_BYTES).hex().upper()
         self.received_ms = context.clock.wall_ms()
         client = scope.get("client")
         self.remote = f"{client[0]}:{client[1]}" if client else ""

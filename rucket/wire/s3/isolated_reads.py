@@ -25,6 +25,7 @@ from rucket.wire.s3.protocol.request_conditions import RequestConditions
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterable, Mapping, Sequence
 
+    from rucket.policy.policy_conditions import ConditionContext
     from rucket.policy.requester import Requester
     from rucket.ports.asgi import Peer
     from rucket.ports.index import ReadSet, RecordingReader
@@ -150,7 +151,8 @@ class IsolatedReads:
         request = self._real_request(read)
         return all(_values(request, condition) == values for condition, values in recorded)
 
-    def _read_condition(self, asked: RequestConditions, key: str) -> Sequence[str] | None:
+    def _read_condition(self, asked: ConditionContext, key: str) -> Sequence[str] | None:
+        assert isinstance(asked, RequestConditions), "only that class calls `read_condition`"
         if self._read is None or asked.request is not self._visible:
             raise NotIsolatedError  # The operation has changed the request.
         condition = ConditionRead(key, asked.prefix, asked.version_id, asked.etag, asked.is_listing)

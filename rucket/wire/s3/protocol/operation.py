@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from rucket.model.checksums import ChecksumAlgorithm
     from rucket.model.records import VersionName
+    from rucket.policy.policy_conditions import ConditionContext
     from rucket.policy.requester import Requester
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher
     from rucket.wire.s3.protocol.put_guard import PutGuard
-    from rucket.wire.s3.protocol.request_conditions import RequestConditions
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
 
@@ -119,7 +119,7 @@ class S3Request(msgspec.Struct, frozen=True):
     trail: DecisionTrail | None = None
     owner_accounts: dict[str, str] = msgspec.field(default_factory=dict)
     version: VersionName | None = None
-    read_condition: Callable[[RequestConditions, str], Sequence[str] | None] | None = None
+    read_condition: Callable[[ConditionContext, str], Sequence[str] | None] | None = None
 
 
 class S3Response(msgspec.Struct):

@@ -19,7 +19,8 @@ import errno
 import mmap
 import os
 from collections import deque
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -44,22 +45,29 @@ class PageBuffers:
     """A pool of up to `count_max` page-aligned buffers, allocated on first use and then reused."""
 
     def __init__(self, count_max: int = _BUFFER_COUNT_MAX) -> None:
-        self._free: deque[memoryview | None] = deque([None] * count_max)
+        self._count_max = count_max
+        self._free = deque(reversed(range(count_max)))
+
+    @cached_property
+    def _memory(self) -> memoryview:
+        """Huge pages are physically contiguous, so the kernel need not split a write."""
+        memory = mmap.mmap(-1, self._count_max * _BUFFER_SIZE_BYTES, mmap.MAP_PRIVATE)
+        with suppress(OSError, AttributeError):  # The system may have no huge pages.
+            memory.madvise(mmap.MADV_HUGEPAGE)
+        return memoryview(memory)
 
     @contextmanager
     def acquire(self) -> Iterator[memoryview | None]:
         """Yields a buffer for exclusive use, or None if all buffers are in use."""
         try:
-            buffer = self._free.pop()
+            number = self._free.pop()
         except IndexError:
             yield None
             return
-        if buffer is None:
-            buffer = memoryview(mmap.mmap(-1, _BUFFER_SIZE_BYTES))
         try:
-            yield buffer
+            yield self._memory[number * _BUFFER_SIZE_BYTES :][:_BUFFER_SIZE_BYTES]
         finally:
-            self._free.append(buffer)
+            self._free.append(number)
 
 
 class BufferQueue:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.erasure import Coder
     from rucket.cluster.fragments.gathering import FragmentNodes
+    from rucket.cluster.fragments.hedge_delay import HedgeDelay
     from rucket.ports.blob_streams import FragmentSource, StoredBytes
     from rucket.ports.disk import Buffer
 
@@ -46,6 +47,7 @@ class StreamedBlob:
     coder: Coder
     nodes: FragmentNodes
     sources: Mapping[str, FragmentSource]
+    hedging: HedgeDelay
 
     def too_short(self) -> CorruptionError:
         """Returns the error for a blob that ends before its range does."""
@@ -84,16 +86,20 @@ class Fetch(ABC):
                 self._request(name, self._stored.start)
 
     def _request(self, name: str, offset: int) -> None:
-        blob, on_done = self.blob, partial(self._receive, name, offset)
+        blob = self.blob
+        on_done = partial(self._receive, name, offset, blob.hedging.clock.monotonic_s())
         size_bytes = self._stored.stop - offset
         blob.sources[name].read_fragment(blob.nodes.blob_id, offset, size_bytes, on_done)
 
-    def _receive(self, name: str, offset: int, outcome: StoredBytes | Exception) -> None:
+    def _receive(
+        self, name: str, offset: int, sent_s: float, outcome: StoredBytes | Exception
+    ) -> None:
         gathering = self.gathering
         header_offset = self._stripe * self.blob.coder.full_piece_size_bytes
         if isinstance(outcome, Exception):
             gathering.fail(name, outcome)
         elif outcome.piece is not None or offset == header_offset:
+            self.blob.hedging.record(sent_s)
             self._add(name, offset, outcome)
         elif not gathering.is_complete:
             # The node has not labeled the data, so only the header identifies the fragment.

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 HEDGE_AFTER_S: Final = 0.25
-"""If a reader waits longer than this for a node, it also requests the data from other nodes."""
+"""If a reader waits longer than this for a node, it also requests the data from other nodes.
+
+A stream waits longer while most nodes are slow (`rucket.cluster.fragments.hedge_delay`).
+"""
 
 
 class FragmentNodes:

@@ -19,7 +19,8 @@ from typing_extensions import override
 
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.fetches import Fetch, Run, Slice, StreamedBlob
-from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, FragmentNodes
+from rucket.cluster.fragments.gathering import FragmentNodes
+from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.slots import StreamedSlot, name_slots, slot_name, slots_on
 from rucket.model.feature_versions import LINK_VERSION
 from rucket.model.slot_ids import slot_count_of, slot_ids
@@ -71,6 +72,7 @@ class FragmentStreams(BlobStreams):
         self.tasks = tasks
         self.clock = clock
         self.budget = budget
+        self.hedging = HedgeDelay(clock)
         self._local = local
         self._members = members
         self._moved: dict[BlobId, dict[str, int]] = {}
@@ -105,7 +107,9 @@ class FragmentStreams(BlobStreams):
         nodes.slow.update(slow)
         end = wanted.offset + wanted.size_bytes
         size_bytes_min = max(end, wanted.blob_size_bytes_min)
-        return StreamedBlob(index, end, size_bytes_min, coder_for(profile), nodes, sources)
+        return StreamedBlob(
+            index, end, size_bytes_min, coder_for(profile), nodes, sources, self.hedging
+        )
 
     def record_locations(self, nodes: FragmentNodes) -> None:
         """Caches where a blob's fragments were found, if that differs from the placement."""
@@ -186,7 +190,7 @@ class _Stream(BlobStream):
             changed = tasks.promise()
             fetch.on_change = partial(changed.set_result, None)
             with suppress(TimeoutError):
-                await tasks.within(HEDGE_AFTER_S, changed)
+                await tasks.within(self._shared.hedging.delay_s, changed)
                 continue
             self._slow.update(gathering.pending)
             for each in self._fetches:

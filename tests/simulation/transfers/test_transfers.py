@@ -12,6 +12,7 @@ from rucket.cluster.blobs.coded_blobs import open_coded
 from rucket.cluster.erasure import Coder
 from rucket.cluster.fragments import open_fragments
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, Gathering
+from rucket.cluster.fragments.hedge_delay import HEDGE_AFTER_S_MAX
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
 from rucket.model.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
@@ -121,6 +122,30 @@ def test_a_node_that_fails_mid_stream_delays_the_read_only_once(world, fault):
 
     assert 0 < node.link.transferred_bytes < len(data) / 8
     assert world.scheduler.now_s < 2 * HEDGE_AFTER_S
+
+
+def test_equally_slow_nodes_are_not_hedged_but_a_frozen_node_still_is(world):
+    whole, data = store(world)
+    slow_s = 2 * HEDGE_AFTER_S
+
+    async def read_slowly(read, *arguments):
+        await world.tasks.sleep(slow_s)
+        read(*arguments)
+
+    for node in world.members.peers:
+        node.read_fragment = lambda *arguments, read=node.read_fragment: world.tasks.spawn(
+            read_slowly(read, *arguments), "slow disk"
+        )
+    assert world.run(world.read(whole)) == data
+    before_bytes, started_s = world.transferred_bytes, world.scheduler.now_s
+
+    assert world.run(world.read(whole)) == data
+    assert world.transferred_bytes - before_bytes < 1.15 * len(data)
+
+    healthy_s, started_s = world.scheduler.now_s - started_s, world.scheduler.now_s
+    FAULTS["freezes"](world.remote_holders(whole.blob_id)[0])
+    assert world.run(world.read(whole)) == data
+    assert world.scheduler.now_s - started_s < healthy_s + 2 * HEDGE_AFTER_S_MAX
 
 
 def test_a_healthy_read_neither_decodes_nor_reopens_fragments(world, monkeypatch):

@@ -21,6 +21,7 @@ from rucket.datadir.run_files import RunFile
 from rucket.model.errors import OperatingError, RegionRejectedError
 from rucket.model.hlc import JUMP_MS_MIN, physical_ms_of
 from rucket.observe.clock_metrics import ClockMetrics
+from rucket.ports.tasks import next_poll
 from rucket.runtime.guarded_clock import GuardedClock, Verdict
 from rucket.service.s3.ingest import applied_hlc
 from rucket.wire.http.client_time import client_agrees
@@ -114,15 +115,17 @@ class ClockWatch:
             with suppress(OperatingError):  # Other components report an unreadable index.
                 await self.check()
             now_ms = self._clock.wall_ms()
-            if abs(now_ms - saved_ms) >= _SAVE_INTERVAL_S * 1000:
+            is_due = abs(now_ms - saved_ms) >= _SAVE_INTERVAL_S * 1000
+            if is_due and not self._tasks.is_dormant():
                 await self._context.tasks.run_blocking(file.write, now_ms)
                 saved_ms = now_ms
-            await self._tasks.sleep(_INTERVAL_S)
+            await next_poll(self._tasks, _INTERVAL_S)
 
     async def check(self) -> None:
         """Looks for evidence if the system clock has jumped."""
         clock = self._clock
         if clock.jump_ms():
+            self._tasks.note_activity()
             if self._jumped_at_s is None:
                 self._jumped_at_s = clock.monotonic_s()
             await self._judge(clock.monotonic_s() - self._jumped_at_s)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.datadir.data_directory import LOCK_NAME
 from rucket.model.errors import DataDirectoryError, DeviceError, StorageFullError
+from rucket.ports.tasks import next_poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +50,7 @@ async def watch_data_directory(
 ) -> None:
     """Calls `on_failure` when the data directory becomes unreadable, even if the node is idle."""
     while True:
-        await tasks.sleep(CHECK_INTERVAL_S)
+        await next_poll(tasks, CHECK_INTERVAL_S)
         try:
             await tasks.run_blocking(_open_lock_file, directory)
         except DeviceError as error:

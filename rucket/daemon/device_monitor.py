@@ -13,6 +13,7 @@ from rucket.devices.rejoining import DeviceOwnership
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import DeviceUnavailableError, OperatingError, StorageFullError
 from rucket.net.cluster.member_identity import derive_key
+from rucket.ports.tasks import next_poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -61,7 +62,7 @@ def start_device_monitor(
 async def follow_device_flags(tasks: Tasks, devices: NodeDevices) -> NoReturn:
     """Keeps a process's handles in step with the device flags, even if the process is idle."""
     while True:
-        await tasks.sleep(CHECK_INTERVAL_S)
+        await next_poll(tasks, CHECK_INTERVAL_S)
         with suppress(OperatingError):
             await tasks.run_blocking(devices.follow_flags)
 
@@ -91,12 +92,14 @@ class _DeviceMonitor:
                 pass  # A device that hangs, is full or has just vanished is reported elsewhere.
             except OperatingError as error:
                 errors.report(error)
-            await self._context.tasks.sleep(CHECK_INTERVAL_S)
+            await next_poll(self._context.tasks, CHECK_INTERVAL_S)
 
     async def _check(self, number: int) -> None:
         tasks, ownership = self._context.tasks, self._ownership
         check = partial(self._recovery.check, number, replaces=self._replaces)
         presence = await tasks.run_on_device(number, check)
+        if presence is not Presence.WRITABLE:
+            tasks.note_activity()
         if ownership is None or not number:  # Device 0 cannot outlast the data directory.
             return
         if presence is Presence.UNCONFIRMED:

@@ -20,6 +20,7 @@ from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.telemetry.request_tracing import build_request_tracing
 from rucket.daemon.tls_certificate import wait_for_certificate, watch_certificate
+from rucket.daemon.wakeups import wake_on_requests
 from rucket.daemon.wiring.audit import build_request_queues
 from rucket.daemon.wiring.build import (
     build_bucket_logs,
@@ -114,7 +115,7 @@ async def main(
         application = tracing.trace_clients(application)
         # Not essential, because requests can be served without tracing.
         background.append(parts.tasks.spawn(tracing.exporter.run(), "traces"))
-    application = confirm_by_clients(GUARDED_CLOCK, parts.tasks, application)
+    application = wake_on_requests(confirm_by_clients(GUARDED_CLOCK, parts.tasks, application))
     server = HttpServer(
         application if build_console is None else build_console(parts.context, application),
         malformed_request_response,

@@ -12,6 +12,7 @@ import time
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.daemon.process_control import release_freed_memory
+from rucket.runtime.activity import ACTIVITY
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,4 +41,5 @@ class IdleMemory:
         """Observes this process until cancelled."""
         while True:
             await asyncio.sleep(_INTERVAL_S)
+            await ACTIVITY.wait_while_idle()
             self.observe(time.process_time(), resource.getrusage(resource.RUSAGE_SELF).ru_minflt)

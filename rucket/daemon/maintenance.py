@@ -28,13 +28,14 @@ from rucket.daemon.wiring.jobs import build_jobs
 from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor, start_health_probes
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.daemon.wiring.system_resources import SystemResources
-from rucket.datadir.run_files import jobs_file
+from rucket.datadir.run_files import JOBS_INTERVAL_S, jobs_file
 from rucket.devices.node_devices import DeviceWatch
 from rucket.jobs.runner import Runner, RunnerPorts
 from rucket.observe.device_metrics import DeviceMetrics
 from rucket.observe.job_metrics import JobMetrics
 from rucket.observe.metrics_server import MetricsServer, serve_metrics
 from rucket.ports.jobs import JobName
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_load import CpuLoad
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 
@@ -44,8 +45,6 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.build import GatewayParts
     from rucket.service.context import ServiceContext
     from rucket.store.index.row_versions import RowVersions
-
-_JOB_FILE_INTERVAL_S = 1.0
 
 _logger = logging.getLogger(__name__)
 
@@ -140,11 +139,16 @@ async def _publish_jobs(
     """Periodically publishes the job status for the gateway processes."""
     file = jobs_file(settings.storage.directory)
     while True:
-        await parts.tasks.run_blocking(file.write, runner.status())
-        await parts.tasks.sleep(_JOB_FILE_INTERVAL_S)
+        if not parts.tasks.is_dormant():
+            await parts.tasks.run_blocking(file.write, runner.status())
+        await parts.tasks.sleep(JOBS_INTERVAL_S)
+        if ACTIVITY.is_idle():
+            file.expire()  # After a wake-up, readers wait for a new file.
+        await parts.tasks.wait_while_idle()
 
 
 def _serve_metrics(settings: Settings) -> MetricsServer:
     devices = DeviceMetrics(DeviceWatch(str(settings.storage.data_dir)))
     address = settings.metrics_address
-    return serve_metrics(address.host, address.port, [*build_metric_sources(settings), devices])
+    sources = [*build_metric_sources(settings), devices]
+    return serve_metrics(address.host, address.port, sources, ACTIVITY.request_poll)

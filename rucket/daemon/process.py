@@ -27,6 +27,7 @@ from rucket.daemon.process_control import (
     scrub_environment,
 )
 from rucket.daemon.siblings import SIBLINGS
+from rucket.runtime.activity import ACTIVITY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
@@ -148,7 +149,8 @@ class ChildProcess(ForkedProcess):
     """
 
     def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
-        super().__init__(partial(run_child, spec), {held_descriptor, *SIBLINGS.descriptors})
+        held = {held_descriptor, *SIBLINGS.descriptors, *ACTIVITY.descriptors}
+        super().__init__(partial(run_child, spec), held)
 
 
 def _child_main(

@@ -36,6 +36,7 @@ from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
 from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory
 from rucket.observe.metric_memory import MetricMemory
+from rucket.runtime.activity import ACTIVITY
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 
 if TYPE_CHECKING:
@@ -122,6 +123,11 @@ class Supervisor:
             stack.callback(self._kill_all)
             signals = receive_signals(stack)
             self._selector.register(signals, selectors.EVENT_READ, None)
+            settings = self._settings
+            # Other regions and a metadata database change without an event on this server.
+            if not (settings.geo.is_enabled or settings.database.is_enabled):
+                names = [slot.name for slot in self._slots]
+                stack.enter_context(ACTIVITY.shared(names, is_cluster=settings.cluster.is_enabled))
             prepare_children(self._modules)
             while not self._advance():
                 for key, _ in self._selector.select(self._wait_s()):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 from typing_extensions import override
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 T = TypeVar("T")
+
+STATUS_INTERVAL_S: Final = 10.0
 
 # msgspec analyzes a type on first use, and crashes if another thread decodes that type meanwhile.
 # Several threads query the nodes at once, so the analysis must happen here.
@@ -58,6 +60,8 @@ class MonitoringFiles:
             FileNotFoundError: this release does not know the query.
             DeviceError: a file cannot be read.
         """
+        if query != "latencies":  # The monitor updates the history before the status.
+            self.status.await_refresh(STATUS_INTERVAL_S)
         match query.split("/"):
             case ["status"]:
                 status = self.status.read()

@@ -7,8 +7,9 @@ do not outlive the server.
 from __future__ import annotations
 
 import posixpath
+import time
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 import msgspec
 from typing_extensions import override
@@ -19,6 +20,8 @@ from rucket.model.health import Health
 from rucket.model.records import UNDECODABLE
 from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import Jobs, JobStatus
+from rucket.runtime.activity import ACTIVITY
+from rucket.runtime.system import SystemClock
 from rucket.store.small_documents import read_small_file, replace_small_file
 
 if TYPE_CHECKING:
@@ -27,6 +30,11 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
 
 T = TypeVar("T")
+
+JOBS_INTERVAL_S: Final = 1.0
+
+_REFRESH_S_MAX: Final = 3.0
+_REFRESH_POLL_S: Final = 0.01
 
 
 class RunFile(Generic[T]):
@@ -70,6 +78,23 @@ class RunFile(Generic[T]):
                     file.write_at(0, [data])
                 disk.rename(temporary_path, self._path)
             self._written = data
+
+    def expire(self) -> None:
+        """Makes the next `write` replace the file even if the value is unchanged."""
+        self._written = b""
+
+    def await_refresh(self, interval_s: float) -> None:
+        """Waits briefly for the next write if the server has just stopped being idle.
+
+        Args:
+            interval_s: the time between writes while the server is active.
+        """
+        with suppress(DeviceError, FileNotFoundError):
+            while (awake_s := ACTIVITY.awake_s()) < _REFRESH_S_MAX and not ACTIVITY.is_idle():
+                age_s = (SystemClock().wall_ms() - self._disk.modified_ms(self._path)) / 1000
+                if age_s <= awake_s + interval_s:
+                    return
+                time.sleep(_REFRESH_POLL_S)
 
     def read(self) -> T:
         """Returns the most recently written value."""
@@ -126,6 +151,7 @@ class ClusterJobs(Jobs):
 
     @override
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
+        self._file.await_refresh(JOBS_INTERVAL_S)
         found: dict[str, tuple[JobStatus, ...] | None] = {self._node: self._file.read()}
         for peer in () if self._members is None else self._members.peers:
             try:

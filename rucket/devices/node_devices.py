@@ -26,6 +26,7 @@ from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionE
 from rucket.model.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
+from rucket.ports.tasks import next_poll
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import packed_id_prefix
@@ -334,7 +335,9 @@ async def watch_devices(
     hanging: set[int] = set()
     while True:
         for number, path in devices.paths.items():
-            is_hanging = tasks.stalled_s(number) >= DEVICE_TIMEOUT_S
+            if (stalled_s := tasks.stalled_s(number)) >= _WATCH_INTERVAL_S:
+                tasks.note_activity()
+            is_hanging = stalled_s >= DEVICE_TIMEOUT_S
             metrics.report(number, hangs=is_hanging)
             if is_hanging and number not in hanging:
                 hanging.add(number)
@@ -348,7 +351,7 @@ async def watch_devices(
             elif not is_hanging and number in hanging:
                 hanging.discard(number)
                 _logger.warning("device %d (%s) is responding again", number, path)
-        await tasks.sleep(_WATCH_INTERVAL_S)
+        await next_poll(tasks, _WATCH_INTERVAL_S)
 
 
 class DeviceCompaction(Compaction):

@@ -123,7 +123,9 @@ class AccessLogDelivery:
             await self.step()
             return StepResult(_INTERVAL_S)
 
-        return Job(name=JobName.ACCESS_LOGS, step=deliver, retry_s=_RETRY_S)
+        return Job(
+            name=JobName.ACCESS_LOGS, step=deliver, retry_s=_RETRY_S, idle_pause_s=_INTERVAL_S
+        )
 
     async def step(self) -> None:
         """Delivers the completed files.

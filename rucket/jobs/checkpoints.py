@@ -127,6 +127,7 @@ class CheckpointJob:
             name=JobName.CHECKPOINTS,
             step=step,
             unit="checkpoints",
+            idle_pause_s=interval_s,
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
             holds=lambda: () if state.hold is None else (state.hold,),

@@ -14,6 +14,7 @@ from rucket.jobs.runner import Job, paced
 from rucket.jobs.throttle import Pacer
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.ports.index import Table
+from rucket.ports.tasks import next_poll
 from rucket.state.rows import prefix_end
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ class OpenSegments(Protocol):
 async def close_removed_segments(tasks: Tasks, device: int, segments: OpenSegments) -> NoReturn:
     """Runs forever, periodically closing a device's deleted segment files."""
     while True:
-        await tasks.sleep(CLOSE_REMOVED_INTERVAL_S)
+        await next_poll(tasks, CLOSE_REMOVED_INTERVAL_S)
         with suppress(DeviceHungError, OverloadedError):
             await tasks.run_cacheable_on_device(device, segments.close_removed)
 
@@ -146,6 +147,7 @@ class PacedCompaction:
             retry_s=IDLE_INTERVAL_S if retry_s is None else retry_s,
             corruption_retry_s=RETRY_S if retry_s is None else retry_s,
             yields=yields,
+            idle_pause_s=self._idle_s,
             holds=lambda: [hold for each in holding for hold in each.holds()],
         )
 
@@ -168,5 +170,6 @@ class PacedCompaction:
             if not size_bytes:
                 self._current = (self._current + 1) % len(self._compactions)
         if size_bytes:
+            self._tasks.note_activity()
             return self._pacer.pause_s(size_bytes)
         return 0.0 if self._current else self._idle_s

@@ -85,6 +85,7 @@ def garbage_job(
         leader_only=True,
         retry_s=interval_s,
         leader_poll_s=interval_s,
+        idle_pause_s=interval_s,
         holds=holds,
     )
 

@@ -12,6 +12,7 @@ from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table, scan_table
+from rucket.ports.tasks import next_poll
 from rucket.state.rows import garbage_since_hlc
 
 if TYPE_CHECKING:
@@ -49,10 +50,13 @@ async def watch_garbage(
     while True:
         try:
             if context.cluster is None or is_current():
-                metrics.measured(*await measure_garbage(context))
+                count, age_s = await measure_garbage(context)
+                metrics.measured(count, age_s)
+                if count:  # Collection needs fresh watermarks from all processes.
+                    context.tasks.note_activity()
             else:
                 metrics.unknown()
         except OperatingError as error:
             metrics.unknown()
             error_reporter.report(error)
-        await context.tasks.sleep(INTERVAL_S)
+        await next_poll(context.tasks, INTERVAL_S)

@@ -85,6 +85,7 @@ def rotation_job(
     return Job(
         name=JobName.KEY_ROTATION,
         step=passes.step,
+        idle_pause_s=_POLL_S,
         unit="data keys",
         leader_only=True,
         retry_s=_RETRY_S,

@@ -91,7 +91,11 @@ class MissedDeletions:
     def job(self) -> Job:
         """Returns the background job that retries the blob deletions that this node missed."""
         return Job(
-            name=JobName.MISSED_DELETIONS, step=self.step, unit="records", retry_s=INTERVAL_S
+            name=JobName.MISSED_DELETIONS,
+            step=self.step,
+            unit="records",
+            retry_s=INTERVAL_S,
+            idle_pause_s=INTERVAL_S,
         )
 
     async def step(self) -> StepResult:

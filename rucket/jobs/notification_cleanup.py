@@ -93,6 +93,7 @@ class NotificationCleanup:
             leader_only=True,
             retry_s=_INTERVAL_S,
             leader_poll_s=_INTERVAL_S,
+            idle_pause_s=_INTERVAL_S,
             stand_by=self._stand_by,
         )
 

@@ -50,6 +50,7 @@ class ParallelCompaction:
             name=JobName.COMPACTION,
             step=paced(self.step),
             retry_s=IDLE_INTERVAL_S,
+            idle_pause_s=IDLE_INTERVAL_S,
             corruption_retry_s=RETRY_S,
         )
 
@@ -83,6 +84,7 @@ class ParallelCompaction:
         if not size_bytes:
             del self._due_s[number]
             return
+        self._tasks.note_activity()
         now_s = self._clock.monotonic_s()
         elapsed_s = now_s - started_s
         pause_s = min(size_bytes / BYTES_PER_S_MIN - elapsed_s, elapsed_s)

@@ -197,6 +197,7 @@ class ReencodeJob:
             yields=True,
             retry_s=RETRY_S,
             corruption_retry_s=RETRY_S,
+            idle_pause_s=_CHANGE_POLL_INTERVAL_S,
             stand_by=self.reset,
             holds=lambda: () if self._failure is None else (self._failure,),
         )

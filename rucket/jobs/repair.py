@@ -110,6 +110,7 @@ class RepairJob:
             retry_s=retry_s,
             corruption_retry_s=retry_s,
             yields=True,
+            idle_pause_s=self._idle_s,
             holds=self._repairer.holds,
         )
 

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.model.holds import HeldError, Hold, HoldReason
 from rucket.ports.jobs import HoldStatus, JobName, JobState, JobStatus
+from rucket.ports.tasks import next_poll
 from rucket.state.job_controls import JobControls, read_job_controls
 
 if TYPE_CHECKING:
@@ -129,6 +130,9 @@ class Job:
             pause is constant.
         corruption_retry_s: The pause after a step that found corruption.
         leader_poll_s: The interval at which a follower checks whether it has become the leader.
+        idle_pause_s: The pause after a step that found no work, for a job whose work results from
+            activity. On an idle server, this pause lasts until the next activity or slow poll.
+            None means that all pauses are deadlines.
         prepare: Runs once on each node, before the first step.
         stand_by: Called while another node is the leader.
         run_now: Schedules all postponed work to run immediately. Called when an operator starts the
@@ -148,6 +152,7 @@ class Job:
     retry_s_max: float = 0.0
     corruption_retry_s: float = CORRUPTION_RETRY_S
     leader_poll_s: float = LEADER_POLL_S
+    idle_pause_s: float | None = None
     prepare: Callable[[], Awaitable[None]] | None = None
     stand_by: Callable[[], None] = lambda: None
     run_now: Callable[[], None] = lambda: None
@@ -235,6 +240,17 @@ class _JobRun:
             command = hold.reason.command(self.job.name)
             self.holds[place] = HoldStatus(hold.reason, hold.scope, since_ms, hold.detail, command)
 
+    @property
+    def is_troubled(self) -> bool:
+        """Whether the job is failing, or is held by something other than an operator."""
+        return any(reason is not HoldReason.PAUSED for reason, _ in self.holds)
+
+    def awaits_activity(self, pause_s: float) -> bool:
+        """Returns whether the job has no work until something happens on the server."""
+        is_without_work = self.state is JobState.WAITING and pause_s == self.job.idle_pause_s
+        is_waiting = is_without_work or self.state is JobState.ELSEWHERE
+        return is_waiting and not (self.holds or self.is_requested)
+
     def wake(self) -> None:
         """Interrupts the current pause."""
         if self.wakeup is not None:
@@ -285,6 +301,7 @@ class Runner:
             if run.job.name in names:
                 run.is_requested = True
                 run.wake()
+                self._ports.tasks.note_activity()
 
     async def follow_switches(self) -> NoReturn:
         """Runs forever, applying the operators' requests to pause, resume and start jobs."""
@@ -295,7 +312,7 @@ class Runner:
             except OperatingError as error:
                 error_reporter.report(error)
             self._report_holds()
-            await self._ports.tasks.sleep(SWITCHES_POLL_S)
+            await next_poll(self._ports.tasks, SWITCHES_POLL_S)
 
     def _report_holds(self) -> None:
         now_ms = self._ports.clock.wall_ms()
@@ -332,7 +349,11 @@ class Runner:
         while True:
             pause_s = await self._run_once(run)
             run.update_holds(self._ports.clock.wall_ms())
+            if run.is_troubled:
+                self._ports.tasks.note_activity()
             await self._pause(run, pause_s)
+            if run.awaits_activity(pause_s):
+                await self._ports.tasks.wait_while_idle()
 
     async def _run_once(self, run: _JobRun) -> float:
         """Runs a step unless the job is paused or belongs on another node.
@@ -375,6 +396,8 @@ class Runner:
     def _record_result(self, run: _JobRun, result: StepResult) -> None:
         run.retry_s, run.stopped_by = run.job.retry_s, None
         run.done_count += result.done_count
+        if result.done_count:
+            self._ports.tasks.note_activity()
         run.progress = result.progress
         if result.pause_s:
             run.state = JobState.COMPLETE if result.pause_s == math.inf else JobState.WAITING

@@ -234,6 +234,7 @@ class Scrubber:
             step=verify,
             retry_s=_RETRY_S,
             corruption_retry_s=_RETRY_S,
+            idle_pause_s=_IDLE_S_MAX,
             run_now=self.start_next_cycle,
         )
 
@@ -267,6 +268,7 @@ class Scrubber:
                 self._report_progress(cursor)
                 return min(idle_s, _IDLE_S_MAX)
             cursor = self._new_cycle(cursor.last_completed_ms)
+        tasks.note_activity()
         started_s = self._ports.clock.monotonic_s()
         bytes_per_s = await self._rate.bytes_per_s(self._age_s(cursor))
         result = await self._verify_in_parallel(cursor, bytes_per_s)

@@ -189,6 +189,8 @@ class RemoteCommits(Commits, Cluster):
         """
         while True:
             await self._tasks.sleep(self._timeout_s / _CHECKS_PER_TIMEOUT)
+            if not self._waiting:
+                await self._tasks.wait_while_idle()
             for request in self._waiting.values():
                 request.look_count += 1
                 if request.look_count > _CHECKS_PER_TIMEOUT:

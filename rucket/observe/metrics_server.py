@@ -18,7 +18,7 @@ from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from prometheus_client.registry import Collector
 
@@ -33,8 +33,10 @@ _PLAIN_TEXT: Final = "text/plain; charset=utf-8"
 _log = get_logger(__name__)
 
 
-def serve_metrics(host: str, port: int, sources: Sequence[Collector]) -> MetricsServer:
-    """Starts serving the metrics from `sources`.
+def serve_metrics(
+    host: str, port: int, sources: Sequence[Collector], on_scrape: Callable[[], None] = lambda: None
+) -> MetricsServer:
+    """Starts serving the metrics from `sources`. `on_scrape` is called before each collection.
 
     Raises:
         OperatingError: the server cannot listen on the address.
@@ -47,7 +49,7 @@ def serve_metrics(host: str, port: int, sources: Sequence[Collector]) -> Metrics
     registry = CollectorRegistry(auto_describe=False)
     for source in sources:
         registry.register(source)
-    return MetricsServer(listener, registry)
+    return MetricsServer(listener, registry, on_scrape)
 
 
 class MetricsServer:
@@ -57,7 +59,13 @@ class MetricsServer:
         listener: the listening socket, which the server takes ownership of.
     """
 
-    def __init__(self, listener: socket.socket, registry: CollectorRegistry) -> None:
+    def __init__(
+        self,
+        listener: socket.socket,
+        registry: CollectorRegistry,
+        on_scrape: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_scrape = on_scrape
         self._listener = listener
         self._registry = registry
         self._thread = threading.Thread(target=self._run, name="metrics", daemon=True)
@@ -104,6 +112,7 @@ class MetricsServer:
         client.sendall(head.encode() + body)
 
     def _exposition(self) -> tuple[str, str, bytes]:
+        self._on_scrape()
         try:
             return "200 OK", CONTENT_TYPE_PLAIN_0_0_4, generate_latest(self._registry)
         except Exception:  # noqa: BLE001 -- a failing collector must not stop this thread

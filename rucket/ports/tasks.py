@@ -80,6 +80,21 @@ class Tasks(Protocol):
         """Sleeps for the given number of seconds."""
         ...
 
+    async def wait_while_idle(self) -> None:
+        """Waits for activity or for the next slow poll, if the server is idle.
+
+        If the server is active, the call returns without suspending the task.
+        """
+        ...
+
+    def note_activity(self) -> None:
+        """Keeps the server's background work at its full pace for a while. Thread-safe."""
+        ...
+
+    def is_dormant(self) -> bool:
+        """Returns whether this is an idle single server, which must not write to its disks."""
+        ...
+
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
         """Runs `work(*arguments)` off the event loop, for disk I/O or long computations.
 
@@ -132,6 +147,15 @@ class Tasks(Protocol):
             TimeoutError: the timeout expired.
         """
         ...
+
+
+async def next_poll(tasks: Tasks, interval_s: float) -> None:
+    """Waits for `interval_s`, and then for as long as the server is idle.
+
+    Use this in a loop that polls for the effects of requests, commits or other noted activity.
+    """
+    await tasks.sleep(interval_s)
+    await tasks.wait_while_idle()
 
 
 async def for_each_concurrently(

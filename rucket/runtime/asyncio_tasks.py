@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.deadlines import Deadlines
 from rucket.runtime.worker_threads import WorkerThreads
 
@@ -106,6 +107,18 @@ class AsyncioTasks:
     async def sleep(self, seconds: float) -> None:
         """See `Tasks.sleep`."""
         await asyncio.sleep(seconds)
+
+    async def wait_while_idle(self) -> None:
+        """See `Tasks.wait_while_idle`."""
+        await ACTIVITY.wait_while_idle()
+
+    def note_activity(self) -> None:
+        """See `Tasks.note_activity`."""
+        ACTIVITY.note()
+
+    def is_dormant(self) -> bool:
+        """See `Tasks.is_dormant`."""
+        return ACTIVITY.is_dormant()
 
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_blocking`."""

@@ -9,6 +9,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rucket.model.errors import OperatingError
+from rucket.ports.tasks import next_poll
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
@@ -90,8 +91,11 @@ async def publish_watermark(
 async def publish_watermark_periodically(
     context: ServiceContext, publisher: WatermarkPublisher
 ) -> NoReturn:
-    """Runs forever, publishing the watermark periodically."""
+    """Runs forever, publishing the watermark periodically unless the server is dormant."""
     stalls = StallDetector(context)
     while True:
-        await context.tasks.sleep(PUBLISH_INTERVAL_S)
-        await publish_watermark(context, publisher, stalls)
+        await next_poll(context.tasks, PUBLISH_INTERVAL_S)
+        if context.readers.has_open_reads:
+            context.tasks.note_activity()
+        if not context.tasks.is_dormant():
+            await publish_watermark(context, publisher, stalls)

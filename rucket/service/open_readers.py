@@ -1,10 +1,10 @@
 """Tracks reads in progress, so that garbage collection does not remove their blobs.
 
 An object's blobs are opened one at a time as the client reads, which can take a long time. Each
-process therefore publishes a garbage collection watermark every second. The watermark is a log
-timestamp. All current and future reads use snapshots that are at least that new. No such read can
-see a blob that became garbage before the watermark. The maintenance process removes only garbage
-that is at least as old as every watermark and as its own snapshot.
+process therefore publishes a garbage collection watermark every second, unless the server is idle.
+The watermark is a log timestamp. All current and future reads use snapshots that are at least that
+new. No such read can see a blob that became garbage before the watermark. The maintenance process
+removes only garbage that is at least as old as every watermark and as its own snapshot.
 
 A watermark that stops advancing, for example in a suspended process, only delays removal. The
 watermark of a dead process disappears (`rucket.store.watermark_files`).
@@ -60,6 +60,11 @@ class OpenReaders:
         self._lease_s_max = lease_s_max
         self._current = ReadEpoch(0, 0.0)
         self._earlier: list[ReadEpoch] = []
+
+    @property
+    def has_open_reads(self) -> bool:
+        """Whether a read may be holding back the watermark."""
+        return bool(self._current.open_count or self._earlier)
 
     def begin(self) -> ReadEpoch:
         """Registers a read before it takes its snapshot. The caller must always end the read."""

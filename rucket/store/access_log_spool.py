@@ -60,6 +60,11 @@ class AccessLogWriter:
         self._size_bytes = 0
         self._opened_at_s = 0.0
 
+    @property
+    def has_open_file(self) -> bool:
+        """Whether a file is waiting for `finish`."""
+        return self._file is not None
+
     def write(self, lines: Sequence[bytes]) -> bool:
         """Appends lines to the spool. Returns False if the spool is full.
 

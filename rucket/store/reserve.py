@@ -17,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import DeviceError, OperatingError, StorageFullError
+from rucket.ports.tasks import next_poll
 from rucket.store.space_budget import Purpose, SpaceBudget
 
 if TYPE_CHECKING:
@@ -164,4 +165,6 @@ async def watch_reserve(
     while True:
         await tasks.run_blocking(reserve.check)
         report(not reserve.has_free_space)
-        await tasks.sleep(CHECK_INTERVAL_S)
+        if not reserve.has_free_space:
+            tasks.note_activity()  # Writes must resume as soon as space is freed.
+        await next_poll(tasks, CHECK_INTERVAL_S)

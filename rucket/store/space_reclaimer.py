@@ -84,6 +84,7 @@ class SpaceReclaimer:
         """Frees some space of the index if that is due. Call this after a successful flush."""
         if not self._is_shrinking:
             return
+        self._tasks.note_activity()
         try:
             self._is_shrinking = self._index.release_free_pages()
         except OperatingError as error:

@@ -325,6 +325,7 @@ class Store:
         return max(0.0, self._total_apply_s - self._flushed_apply_s)
 
     def _apply(self, entries: Sequence[LogEntry]) -> None:
+        self._tasks.note_activity()
         assert self._recent is not None
         started_s = self._clock.monotonic_s()
         with self._index.transaction() as transaction:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
@@ -23,6 +24,8 @@ from rucket.model.errors import DeviceError
 from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk, File
 
@@ -109,9 +112,19 @@ class WatermarkFiles:
 
     Args:
         timeout_s: A process that has published nothing for this long is ignored.
+        awake_s: Returns the time since the server was last idle. The processes of an idle
+            server need not publish, so only this time counts toward the timeout.
     """
 
-    def __init__(self, disk: Disk, directory: str, clock: Clock, timeout_s: float) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        directory: str,
+        clock: Clock,
+        timeout_s: float,
+        awake_s: Callable[[], float] = lambda: math.inf,
+    ) -> None:
+        self._awake_s = awake_s
         self._disk = disk
         self._directory = directory
         self._clock = clock
@@ -159,7 +172,7 @@ class WatermarkFiles:
         if observation is None or observation.publication != publication:
             self._observations[name] = _Observation(watermark_hlc, publication, now_s)
             return watermark_hlc
-        if now_s - observation.since_s < self._timeout_s:
+        if min(now_s - observation.since_s, self._awake_s()) < self._timeout_s:
             return watermark_hlc
         if not observation.is_reported:
             observation.is_reported = True

@@ -134,6 +134,16 @@ class SimulatedTasks:
         self._process.check_alive()
         return self._scheduler.promise(f"a promise of {self._process.name}")
 
+    async def wait_while_idle(self) -> None:
+        """See `Tasks.wait_while_idle`. A simulated server is always active."""
+
+    def note_activity(self) -> None:
+        """See `Tasks.note_activity`."""
+
+    def is_dormant(self) -> bool:
+        """See `Tasks.is_dormant`."""
+        return False
+
     async def sleep(self, seconds: float) -> None:
         """See `Tasks.sleep`."""
         self._process.check_alive()

@@ -6,6 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import MajorityLostError
+from rucket.ports.tasks import next_poll
 
 if TYPE_CHECKING:
     from rucket.cluster.log.replicated_log import ReplicatedLog
@@ -28,6 +29,8 @@ async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
     while True:
         reason = await _problem(log)
         check_count = check_count + 1 if reason else 0
+        if reason:
+            tasks.note_activity()
         if reported and not reason:
             _logger.warning(
                 "serving requests again: node %s is the cluster leader", log.view().leader
@@ -36,7 +39,7 @@ async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
         elif reason != reported and check_count * POLL_INTERVAL_S > WAIT_S_MAX:
             _logger.warning("requests are failing with 503: %s", reason)
             reported = reason
-        await tasks.sleep(POLL_INTERVAL_S)
+        await next_poll(tasks, POLL_INTERVAL_S)
 
 
 async def _problem(log: ReplicatedLog) -> str:

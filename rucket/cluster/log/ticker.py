@@ -47,6 +47,7 @@ class Ticker:
         now_s, previous_s, timing = self._clock.monotonic_s(), self._interval_s, self._timing
         if position != self._position:
             self._position, self._active_s = position, now_s
+            self._tasks.note_activity()
         if is_waiting or now_s - self._active_s < IDLE_AFTER_S:
             self._interval_s = TICK_S
         elif is_leader:

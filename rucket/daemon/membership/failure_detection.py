@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 from rucket.cluster.down_nodes import is_confirmed_down
 from rucket.model.errors import DeviceError, OperatingError
 from rucket.model.feature_versions import ABSENCE_VERSION
+from rucket.model.records import NodeState
 from rucket.ports.cluster import UNREACHABLE
+from rucket.ports.tasks import next_poll
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode
@@ -68,7 +70,7 @@ async def mark_nodes_out(
             _logger.debug(
                 "temporarily unable to mark unreachable nodes as out of service: %s", error
             )
-        await context.tasks.sleep(POLL_INTERVAL_S)
+        await next_poll(context.tasks, POLL_INTERVAL_S)
 
 
 async def _check_nodes(
@@ -84,6 +86,8 @@ async def _check_nodes(
     down = unreachable | {member.name for member in members.peers if member.is_unreachable}
     has_storage = await run_blocking(local.has_storage)
     await run_blocking(partial(local.observer.observed, down, has_storage=has_storage))
+    if down or not (has_storage and view.leader):
+        context.tasks.note_activity()
     if not view.leader:
         down_nodes.reset()
         return
@@ -96,6 +100,8 @@ async def _check_nodes(
     with index.snapshot() as snapshot:
         nodes = cluster_nodes(snapshot)
         supports_absence = cluster_version(snapshot) >= ABSENCE_VERSION
+    if diskless or any(each.state is NodeState.LEAVING for each in nodes):
+        context.tasks.note_activity()
     down_nodes.update(down | diskless, now_s)
     down_nodes.extend_grace_periods(nodes, now_s, now_ms)
     if not (is_leader and supports_absence and down_nodes.needs_attention(nodes, now_s)):

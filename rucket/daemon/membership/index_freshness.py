@@ -50,5 +50,5 @@ class IndexFreshness:
                 self._refresh()
                 self._confirmed_s = requested_s
             except (OperatingError, TimeoutError):
-                pass  # the last successful check will soon expire
+                tasks.note_activity()  # the last successful check will soon expire
             await tasks.sleep(POLL_INTERVAL_S)

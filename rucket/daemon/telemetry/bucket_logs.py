@@ -35,6 +35,11 @@ class BucketAccessLogs:
         self._buffered_bytes = 0
         self._is_failing = False
 
+    @property
+    def has_open_file(self) -> bool:
+        """Whether a spool file has lines that cannot be delivered yet."""
+        return self._writer.has_open_file
+
     def record(self, reports: Sequence[RequestReport]) -> None:
         """Formats and buffers the log lines for a batch of requests."""
         try:

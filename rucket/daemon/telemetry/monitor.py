@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import msgspec
 
+from rucket.datadir.monitoring_files import STATUS_INTERVAL_S
 from rucket.datadir.run_files import RunFile
 from rucket.model.errors import OperatingError
 from rucket.observe.device_metrics import DeviceMetrics
@@ -34,9 +35,10 @@ if TYPE_CHECKING:
 
     from rucket.datadir.monitoring_files import MonitoringFiles
     from rucket.ports.devices import DeviceView, DiskView
+    from rucket.ports.monitoring import Usage
     from rucket.service.context import ServiceContext
 
-INTERVAL_S: Final = 10.0
+INTERVAL_S: Final = STATUS_INTERVAL_S
 BUCKET_INTERVAL_S: Final = 300.0
 _STARTUP_S: Final = 20.0
 _STARTUP_INTERVAL_S: Final = 2.0
@@ -92,6 +94,7 @@ class Monitor:
         self._state = self._state_file.read()
         self._watch = ProblemMonitor(node, scrub_cycle_s, self._state.watch)
         self._buckets_due_s = 0.0
+        self._dormant_usage: Usage | None = None
         self._database_error = ""
         self._failing: set[str] = set()
 
@@ -101,6 +104,7 @@ class Monitor:
         settled_s = clock.monotonic_s() + _STARTUP_S
         is_due = False
         while True:
+            was_dormant = tasks.is_dormant()
             with self._log_failures("collect this node's status"):
                 devices = await list_devices(self._context)
                 self._database_error = await self._read_database_error()
@@ -109,7 +113,11 @@ class Monitor:
             # The problems of a starting node, such as a missing leader, should disappear promptly.
             is_settling = bool(self._state.watch.since_ms) and clock.monotonic_s() < settled_s
             is_due = not is_settling or wait_s <= _STARTUP_INTERVAL_S
-            await tasks.sleep(wait_s if is_due else _STARTUP_INTERVAL_S)
+            # No sleep may delay the first sample after a wake-up.
+            if was_dormant or tasks.is_dormant():
+                await tasks.wait_while_idle()
+            else:
+                await tasks.sleep(wait_s if is_due else _STARTUP_INTERVAL_S)
 
     async def _read_database_error(self) -> str:
         cluster, tasks = self._context.cluster, self._context.tasks
@@ -122,10 +130,18 @@ class Monitor:
     def sample(self, devices: Sequence[DeviceView], *, is_due: bool = True) -> None:
         """Updates the status, and also the history if a sampling interval has just ended.
 
+        A dormant server only evaluates its problems, and completes its history after it has woken.
         This call blocks.
         """
+        is_dormant = self._context.tasks.is_dormant()
         readings = Readings.collect([*self._sources, DeviceMetrics(lambda: devices)])
         now_ms, state = self._context.clock.wall_ms(), self._state
+        if is_dormant:
+            self._dormant_usage = readings.usage()
+            self._watch.evaluate(readings, now_ms, self._database_error)
+            return
+        if self._dormant_usage is not None:
+            self._record_dormancy(self._dormant_usage, now_ms)
         totals = readings.traffic()
         traffic = totals.since(state.recorded)
         # A sample that comes early, such as the first, must not turn a few requests into a spike.
@@ -146,6 +162,14 @@ class Monitor:
             self._buckets_due_s = now_s + BUCKET_INTERVAL_S
             with self._log_failures("record the bucket sizes"):
                 self._files.bucket_sizes.record(self._bucket_sizes(now_ms // _MS_PER_S))
+
+    def _record_dormancy(self, usage: Usage, now_ms: int) -> None:
+        """Records the intervals since the last sample as intervals without requests."""
+        interval_ms = round(INTERVAL_S * _MS_PER_S)
+        start_ms, end_ms = self._state.recorded_ms, now_ms - now_ms % interval_ms
+        self._dormant_usage, self._state.recorded_ms = None, end_ms
+        with self._log_failures("record the request history"):
+            self._files.samples.add_idle(round(start_ms / _MS_PER_S), end_ms // _MS_PER_S, usage)
 
     def _status(
         self, readings: Readings, devices: Sequence[DeviceView], now_ms: int, rate: float

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.observe.cluster_metrics import QuorumMetrics
 from rucket.observe.database_metrics import DatabaseHealthMetrics
 from rucket.observe.upgrade_metrics import UpgradeMetrics
+from rucket.ports.tasks import next_poll
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ async def measure_quorum(tasks: Tasks, view: Callable[[], ClusterView]) -> NoRet
     metrics = QuorumMetrics()
     while True:
         metrics.update(view())
-        await tasks.sleep(_QUORUM_INTERVAL_S)
+        await next_poll(tasks, _QUORUM_INTERVAL_S)
 
 
 async def measure_database(tasks: Tasks, view: Callable[[], ClusterView]) -> NoReturn:
@@ -46,4 +47,4 @@ async def measure_upgrade(tasks: Tasks, index: IndexReader) -> None:
         metrics.update(is_finished=is_finished)
         if is_finished:
             return
-        await tasks.sleep(_UPGRADE_INTERVAL_S)
+        await next_poll(tasks, _UPGRADE_INTERVAL_S)

@@ -15,6 +15,8 @@ from rucket.observe.log import process_name
 from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics
 from rucket.observe.readings import INTERNAL_OPERATIONS
+from rucket.ports.tasks import next_poll
+from rucket.runtime.activity import ACTIVITY
 from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 if TYPE_CHECKING:
@@ -54,6 +56,8 @@ class RequestRecorder(RequestObserver):
     @override
     def finished(self, report: RequestReport) -> None:
         self._reports.append(report)
+        if report.operation not in QUIET_OPERATIONS:
+            ACTIVITY.note()
         if self._next_request is not None:
             self._next_request.set_result(None)
             self._next_request = None
@@ -91,7 +95,7 @@ class RequestRecorder(RequestObserver):
         """Periodically flushes the buffered requests, until cancelled."""
         folded_s = self._clock.monotonic_s()
         while True:
-            await tasks.sleep(FLUSH_INTERVAL_S)
+            await next_poll(tasks, FLUSH_INTERVAL_S)
             if (next_request := self._next_request) is not None:
                 with suppress(TimeoutError):  # Metrics and spool files need occasional flushes.
                     await tasks.within(FOLD_INTERVAL_S - FLUSH_INTERVAL_S, next_request)
@@ -101,6 +105,8 @@ class RequestRecorder(RequestObserver):
                 folded_s = self._clock.monotonic_s()
                 self._metrics.flush()
             await tasks.run_blocking(self._flush)
+            if self._bucket_logs.has_open_file:  # The file must be completed on time.
+                tasks.note_activity()
 
     def _flush(self) -> None:
         if self._access_log is not None:

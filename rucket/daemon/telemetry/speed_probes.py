@@ -1,7 +1,8 @@
 """Detects slow disks and slow nodes.
 
 The disks are probed instead of timing the requests' writes, so that the result does not depend on
-the workload and a slow disk is noticed on an idle node too.
+the workload and a slow disk is noticed on an idle cluster node too. An idle single server stops
+probing, so that its disks can sleep.
 """
 
 from __future__ import annotations
@@ -48,7 +49,11 @@ async def probe_disk(
     metrics.probed(path, 0.0)
     while True:
         is_suspect = recent_s[-1] > SLOW_DISK_S and not was_slow
+        if is_suspect or was_slow:
+            tasks.note_activity()
         await tasks.sleep(_CONFIRMATION_INTERVAL_S if is_suspect else INTERVAL_S)
+        while tasks.is_dormant():
+            await tasks.wait_while_idle()
         try:
             recent_s.append(await tasks.run_blocking(probe))
         except (OperatingError, FileNotFoundError):  # Full and failed disks have their own alerts.

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
 from rucket.observe.tolerance_metrics import ToleranceFigures, ToleranceMetrics
+from rucket.ports.tasks import next_poll
 from rucket.service.admin.failure_tolerance import cluster_view, node_statuses, tolerance_bounds
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ async def watch_tolerance(
     metrics = ToleranceMetrics()
     while True:
         metrics.record(await _measure(context, monitoring, preferred))
-        await context.tasks.sleep(INTERVAL_S)
+        await next_poll(context.tasks, INTERVAL_S)
 
 
 async def _measure(

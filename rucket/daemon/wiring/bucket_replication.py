@@ -70,7 +70,7 @@ def build_replication(
         backlogs.append(BacklogWatch(context, tasks, follower, tails[1]))
         title = name or "this server"
         step = follower.step if large_count else partial(_both, follower, large_objects, lanes)
-        jobs.append(replication_job(title, step, observer, held))
+        jobs.append(replication_job(title, step, observer, held, is_local=target is None))
         jobs += [
             replication_job(f"{title}, large objects {number}", large_objects.step, observer)
             for number in range(1, large_count + 1)

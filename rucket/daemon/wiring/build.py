@@ -26,7 +26,7 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
 from rucket.daemon.version import VERSION
-from rucket.daemon.wiring.checkpoints import data_directory_budget, index_rows_bytes, metadata_space
+from rucket.daemon.wiring.checkpoints import IndexSize, data_directory_budget, metadata_space
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import event_loop_index, remote_index, thread_safe_index
 from rucket.daemon.wiring.regions import build_peers, connect_regions
@@ -64,6 +64,7 @@ from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.net.unix_sockets import UnixSockets
 from rucket.observe.metrics import WalMetrics
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
@@ -387,7 +388,7 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
         fragments_from_bytes=settings.cluster.redundancy.fragments_from_bytes,
         has_free_space=partial(
             has_free_space,
-            data_directory_budget(settings, OsDisk(), partial(index_rows_bytes, directory.index)),
+            data_directory_budget(settings, OsDisk(), IndexSize(directory.index).rows_bytes),
             directory.root,
         ),
         has_declared_state=DECLARATIONS.allows_readiness,
@@ -421,9 +422,8 @@ def build_watermark_file(settings: Settings) -> WatermarkFile:
 def build_watermark_reader(settings: Settings, host: Host = SYSTEM_HOST) -> WatermarkFiles:
     """Builds the reader for the garbage collection watermarks of all gateway processes."""
     stale_after_s = settings.storage.garbage.reader_lease_s
-    return WatermarkFiles(
-        host.open_disk(), settings.storage.directory.watermarks, host.clock, stale_after_s
-    )
+    directory = settings.storage.directory.watermarks
+    return WatermarkFiles(host.open_disk(), directory, host.clock, stale_after_s, ACTIVITY.awake_s)
 
 
 def build_bucket_logs(

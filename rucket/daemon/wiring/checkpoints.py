@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import threading
-from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -13,6 +12,7 @@ from rucket.jobs.throttle import Pacer
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
 from rucket.runtime.system import SystemClock
+from rucket.runtime.system_threads import SystemThreads
 from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -45,10 +45,30 @@ def file_size_bytes(path: str) -> int:
         return 0
 
 
-def index_rows_bytes(path: str) -> int:
-    """Returns the size of an index without its free pages. Thread-safe and blocking."""
-    with closing(SqliteIndexReader(path)) as index:
-        return index.disk_usage().rows_bytes
+class IndexSize:
+    """Measures an index through a connection that stays open.
+
+    If SQLite runs as root, each new connection sets the owner of the WAL file. That write would
+    keep the disk of an idle server awake.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._lock = SystemThreads().lock()
+        self._index: SqliteIndexReader | None = None
+
+    def rows_bytes(self) -> int:
+        """Returns the size without free pages. Thread-safe and blocking."""
+        with self._lock:
+            self._index = self._index or SqliteIndexReader(self._path)
+            return self._index.disk_usage().rows_bytes
+
+    def close(self) -> None:
+        """Closes the connection."""
+        with self._lock:
+            if self._index is not None:
+                self._index.close()
+                self._index = None
 
 
 def metadata_space(

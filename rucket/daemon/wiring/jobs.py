@@ -52,6 +52,7 @@ from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import GarbageMetrics
+from rucket.ports.tasks import next_poll
 from rucket.service.geo.rejoining import records_changes
 from rucket.service.suspect_blobs import SuspectQueue
 
@@ -300,4 +301,4 @@ async def _watch_backlog(ports: JobPorts, backlog: BacklogWatch) -> NoReturn:
             await backlog.check(reads_log=ports.is_scanner())
         except OperatingError as error:
             error_reporter.report(error)
-        await ports.context.tasks.sleep(REPORT_TIMEOUT_S)
+        await next_poll(ports.context.tasks, REPORT_TIMEOUT_S)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.upgradable_connection import UpgradableServer
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.system import SystemClock
 from rucket.service.upload_memory import UploadMemory
 from rucket.wire.s3.malformed_requests import render_malformed_request
@@ -53,5 +54,6 @@ async def serve_nodes(
     server = UpgradableServer(
         application, malformed_request_response, limits, SystemClock(), memory
     )
+    server.is_idle = ACTIVITY.is_idle  # The connections of other nodes stay open.
     await server.listen(address.host, address.port, tls)
     return server

@@ -58,6 +58,7 @@ from rucket.net.outbound_proxy import DIRECT
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
@@ -165,9 +166,16 @@ def connect_cluster(
     else:
         health, space = peer_health_file(directory), peer_space_file(directory)
         if sends_heartbeats:
-            watch = PeerMonitor(write_report=health.write, write_space=space.write)
+            watch = PeerMonitor(
+                write_report=health.write, write_space=space.write, on_failed_peer=ACTIVITY.note
+            )
         else:
-            watch = PeerMonitor(read_report=health.read, read_space=space.read)
+            watch = PeerMonitor(
+                read_report=health.read,
+                read_space=space.read,
+                block_while_idle=ACTIVITY.block_while_idle,
+                on_failed_peer=ACTIVITY.note,
+            )
 
     def connect(node: ClusterNode) -> ReplicaClient:
         address = blob_address(parse_bind_address(node.address))

@@ -10,7 +10,7 @@ from typing_extensions import override
 from rucket.backup.cluster_backup import open_target
 from rucket.daemon.notification_sinks import create_sink
 from rucket.daemon.wiring.audit import open_audit_sinks
-from rucket.daemon.wiring.checkpoints import CheckpointThrottle, index_rows_bytes
+from rucket.daemon.wiring.checkpoints import CheckpointThrottle, IndexSize
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import host_of, open_blocking_index
 from rucket.daemon.wiring.job_resources import JobResources
@@ -50,6 +50,7 @@ class SystemResources(JobResources):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings, host_of(settings))
         self._region_clients: list[RegionClient] = []
+        self._index_size = self.register(IndexSize(self.directory.index))
 
     @override
     def close(self) -> None:
@@ -80,7 +81,7 @@ class SystemResources(JobResources):
 
     @override
     def index_size_bytes(self) -> int:
-        return index_rows_bytes(self.directory.index)
+        return self._index_size.rows_bytes()
 
     @override
     def pace_checkpoints(self, throttle: Throttle) -> CheckpointThrottle:

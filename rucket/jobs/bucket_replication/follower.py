@@ -89,6 +89,8 @@ def replication_job(
     work: Callable[[], Awaitable[int]],
     observer: TargetMetrics,
     held: HeldKeys | None = None,
+    *,
+    is_local: bool = False,
 ) -> Job:
     """Returns a replication job that runs `work`, either `Follower.step` or `LargeObjects.step`.
 
@@ -112,6 +114,7 @@ def replication_job(
         leader_only=True,
         retry_s=_RETRY_S_MIN,
         retry_s_max=_RETRY_S_MAX,
+        idle_pause_s=_POLL_INTERVAL_S if is_local else None,
         stand_by=holds.clear,
         holds=holds.values,
     )

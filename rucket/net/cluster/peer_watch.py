@@ -64,6 +64,8 @@ class PeerMonitor:
             Pass None if this process sends them itself.
         write_report: publishes this process's health report.
         read_space, write_space: the same for the free space of the peers.
+        block_while_idle: suspends the checks until the node is active or the event is set.
+        on_failed_peer: called after each check that finds a failed peer.
 
     Attributes:
         loop: serves the blob links.
@@ -76,7 +78,11 @@ class PeerMonitor:
         write_report: Callable[[dict[str, Health]], None] | None = None,
         read_space: Callable[[], dict[str, int]] = dict,
         write_space: Callable[[dict[str, int]], None] = lambda _: None,
+        block_while_idle: Callable[[threading.Event], None] = lambda _: None,
+        on_failed_peer: Callable[[], None] = lambda: None,
     ) -> None:
+        self._block_while_idle = block_while_idle
+        self._on_failed_peer = on_failed_peer
         self._read_space = read_space
         self._write_space = write_space
         self.loop = LinkLoop()
@@ -88,6 +94,7 @@ class PeerMonitor:
         self._report: tuple[dict[str, Health], dict[str, int]] | None = None
         self._check_count = 0
         self._is_closed = threading.Event()
+        self._wakeup = threading.Event()
         self._writer = ElasticThreads(1, "peer-report")
         self._writing: Future[None] | None = None
         self._thread = threading.Thread(target=self._run, name="peer-watch", daemon=True)
@@ -106,18 +113,22 @@ class PeerMonitor:
     def close(self) -> None:
         """Stops the threads. The peers must be closed first."""
         self._is_closed.set()
+        self._wakeup.set()
         self._thread.join()
         self.loop.close()
 
     def _run(self) -> None:
         interval_s = CHECK_S
         while not self._is_closed.wait(interval_s):
+            self._block_while_idle(self._wakeup)
             try:
-                is_any_down = Health.FAILED in self.check().values()
+                found = set(self.check().values())
             except Exception:  # All timeouts depend on this thread.
                 _logger.exception("failed to check the health of the other nodes")
             else:
-                interval_s = DOWN_CHECK_S if is_any_down else CHECK_S
+                interval_s = DOWN_CHECK_S if Health.FAILED in found else CHECK_S
+                if Health.FAILED in found:
+                    self._on_failed_peer()
 
     def check(self) -> dict[str, Health]:
         """Checks all peers once, and returns their health."""

@@ -31,6 +31,8 @@ detected.
 OVERFLOW_CONNECTIONS_MAX: Final = 256
 """How many connections beyond the limit are accepted so that they can be sent an error."""
 
+_IDLE_CHECK_INTERVAL_S: Final = 2.0
+
 WRONG_PROTOCOL_LOG_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines about clients that use the wrong protocol."""
 
@@ -73,6 +75,7 @@ class HttpServer:
         self._listener: HandshakeListener | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._suppressed_until_s = 0.0
+        self.is_idle: Callable[[], bool] = lambda: False  # If true, timeouts may expire late.
         self._is_stopping = False
         self._all_closed = asyncio.Event()
 
@@ -206,4 +209,5 @@ class HttpServer:
         self.date.refresh()
         for connection in list(self._connections):
             connection.check(now_s)
-        self._timer = loop.call_later(CHECK_INTERVAL_S, self._poll) if self._connections else None
+        interval_s = _IDLE_CHECK_INTERVAL_S if self.is_idle() else CHECK_INTERVAL_S
+        self._timer = loop.call_later(interval_s, self._poll) if self._connections else None

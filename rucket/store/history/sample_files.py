@@ -38,19 +38,36 @@ class SampleFiles:
             StorageFullError, DeviceError: a file cannot be written.
         """
         for name, time_range in RANGES.items():
-            step = time_s // time_range.step_s
-            sample = Sample(step * time_range.step_s, covered_ms, traffic, usage)
-            offset = step % _step_count(time_range) * _FORMAT.size_bytes
-            with closing(open_for_writing(self._disk, self._directory, _file_name(name))) as file:
+            sample = Sample(time_s - time_s % time_range.step_s, covered_ms, traffic, usage)
+            self._merge(name, [sample])
+
+    def add_idle(self, start_s: int, end_s: int, usage: Usage) -> None:
+        """Records a period without requests. Raises the same errors as `add`."""
+        for name, time_range in RANGES.items():
+            step_s, first_s = time_range.step_s, max(start_s, end_s - time_range.span_s)
+            samples = [
+                Sample(each, covered_s * 1000, Traffic(), usage)
+                for each in range(first_s - first_s % step_s, end_s, step_s)
+                if (covered_s := min(each + step_s, end_s) - max(each, first_s)) > 0
+            ]
+            self._merge(name, samples)
+
+    def _merge(self, range_name: str, samples: Sequence[Sample]) -> None:
+        """Adds each sample to the stored sample that has the same start."""
+        time_range, name = RANGES[range_name], _file_name(range_name)
+        with closing(open_for_writing(self._disk, self._directory, name)) as file:
+            for sample in samples:
+                step = sample.start_s // time_range.step_s
+                offset = step % _step_count(time_range) * _FORMAT.size_bytes
                 is_written = file.size_bytes() >= offset + _FORMAT.size_bytes
                 data = file.read_at(offset, _FORMAT.size_bytes) if is_written else b""
+                merged = sample
                 for earlier in map(_decode, _FORMAT.decode(data)):
                     if earlier.start_s == sample.start_s:
-                        total_ms = earlier.covered_ms + covered_ms
-                        sample = Sample(
-                            sample.start_s, total_ms, earlier.traffic.plus(traffic), usage
-                        )
-                file.write_at(offset, [_encode(sample)])
+                        total_ms = earlier.covered_ms + sample.covered_ms
+                        traffic = earlier.traffic.plus(sample.traffic)
+                        merged = Sample(sample.start_s, total_ms, traffic, sample.usage)
+                file.write_at(offset, [_encode(merged)])
 
     def read(self, range_name: str) -> list[Sample]:
         """Returns the samples for a time range in chronological order."""

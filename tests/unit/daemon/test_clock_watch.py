@@ -52,6 +52,15 @@ class _Tasks:
     async def within(self, _seconds, awaitable):
         return await awaitable
 
+    async def wait_while_idle(self):
+        pass
+
+    def note_activity(self):
+        pass
+
+    def is_dormant(self):
+        return False
+
     async def sleep(self, seconds):
         self._system.elapsed_s += seconds
         await asyncio.sleep(0)

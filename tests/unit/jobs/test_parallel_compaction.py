@@ -25,6 +25,9 @@ class _World:
     def monotonic_s(self):
         return self.now_s
 
+    def note_activity(self):
+        pass
+
     def spawn(self, coroutine, _name):
         return asyncio.ensure_future(coroutine)
 

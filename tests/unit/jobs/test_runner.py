@@ -430,3 +430,38 @@ def test_a_new_leader_lists_the_lost_grants_within_seconds(world):
         assert len(_holds(world)) == 1
 
     world.run(job, scenario())
+
+
+@pytest.mark.parametrize(
+    ("result", "idle_pause_s", "calls"),
+    [
+        (StepResult(10.0), 10.0, {"wait"}),
+        (StepResult(10.0), None, set()),
+        (StepResult(10.0, done_count=1), None, {"note"}),
+        (StepResult(2.0), 10.0, set()),
+        (OperatingError("the disk is full"), 10.0, {"note"}),
+    ],
+)
+def test_only_a_job_without_work_waits_for_activity(world, result, idle_pause_s, calls):
+    seen = set()
+
+    async def step():
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    async def wait_while_idle():
+        seen.add("wait")
+
+    world.tasks.wait_while_idle = wait_while_idle
+    world.tasks.note_activity = lambda: seen.add("note")
+    job = Job(name=JobName.GARBAGE, step=step, retry_s=10.0, idle_pause_s=idle_pause_s)
+
+    async def main():
+        running = world.tasks.spawn_essential(world.runner.run(job), "job")
+        await world.tasks.sleep(25)
+        running.cancel()
+
+    world.scheduler.run(world.process, main())
+
+    assert seen == calls

@@ -126,3 +126,19 @@ def test_a_lease_caught_while_it_is_written_holds_everything(
     path.write_bytes(whole)
     assert leases.lowest_watermark_hlc() == 30
     lease.close()
+
+
+def test_the_time_that_the_server_was_idle_does_not_make_a_process_unresponsive(
+    tmp_path: Path, clock: FakeClock
+) -> None:
+    awake_s = 0.0
+    files = WatermarkFiles(OsDisk(), str(tmp_path), clock, _SILENCE_S_MAX, lambda: awake_s)
+    file = WatermarkFile(OsDisk(), str(tmp_path), "gateway-0123456789abcdef")
+    file.publish(5)
+    assert files.lowest_watermark_hlc() == 5
+
+    clock.now_ms += int(2 * _SILENCE_S_MAX * 1000)
+    assert files.lowest_watermark_hlc() == 5
+    awake_s = _SILENCE_S_MAX
+    assert files.lowest_watermark_hlc() is None
+    file.close()

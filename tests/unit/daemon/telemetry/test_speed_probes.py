@@ -42,7 +42,9 @@ async def test_a_disk_is_a_problem_while_three_probes_in_a_row_are_slow(
         return work()
 
     monkeypatch.setattr("os.fdatasync", sync)
-    tasks = SimpleNamespace(sleep=sleep, run_blocking=run_blocking)
+    tasks = SimpleNamespace(
+        sleep=sleep, run_blocking=run_blocking, note_activity=lambda: None, is_dormant=lambda: False
+    )
 
     with pytest.raises(asyncio.CancelledError):
         await probe_disk(tasks, clock, OsDisk(), str(tmp_path), metrics)

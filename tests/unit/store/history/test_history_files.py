@@ -100,3 +100,15 @@ def test_a_deleted_bucket_makes_way_for_the_largest_untracked_bucket(
     assert [path.name for path in tmp_path.iterdir()] == ["1.v1"]
     files.record(others)
     assert [path.name for path in tmp_path.iterdir()] == ["3.v1"]
+
+
+def test_an_idle_period_fills_every_step_without_changing_the_requests(tmp_path: Path) -> None:
+    files = SampleFiles(OsDisk(), str(tmp_path))
+    _add(tmp_path, 0, 3)
+
+    files.add_idle(_START_S + 10, _START_S + 7200, Usage(5))
+
+    assert _read(tmp_path, "1h") == [(after_s, 0) for after_s in range(3600, 7200, 10)]
+    day = files.read("24h")
+    assert [each.traffic.requests for each in day] == [3] + [0] * 23
+    assert {(each.covered_ms, each.usage.used_bytes) for each in day} == {(300_000, 5)}

@@ -79,7 +79,7 @@ _WITHOUT_BLOB_FILES = (
     "cluster/log/snapshot_install.py",
     "cluster/log/raft_log_storage.py",
     "backup/node_files.py",
-    "backup/cluster_backup.py",
+    "backup/scratch.py",
     "datadir/damaged_metadata.py",
     "daemon/index_repair.py",
     "daemon/machine/disk_set.py",

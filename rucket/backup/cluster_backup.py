@@ -10,18 +10,17 @@ import hashlib
 import os
 import posixpath
 import time
-from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from rucket.backup.scratch import scratch_directory
 from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
-from rucket.datadir.gc_lock import LOCK, locked_for_backup
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.throttle import Throttle
-from rucket.model import layout
 from rucket.model.errors import (
     BackupTargetError,
     ConfigurationError,
@@ -59,7 +58,7 @@ from rucket.wire.s3_client.peer import S3Peer
 from rucket.wire.sigv4.signer import SigningCredentials
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
+    from collections.abc import AsyncIterator, Callable
 
     from rucket.config.backup import BackupSettings
     from rucket.config.settings import Settings
@@ -72,7 +71,6 @@ if TYPE_CHECKING:
     from rucket.service.geo.restoring import RestoreReport
     from rucket.store.checkpoints.files import CheckpointFile
 
-_SCRATCH: Final = "run/backup"
 _PUBLISH_INTERVAL_S: Final = 1.0
 _ID_LENGTH: Final = 16
 
@@ -166,7 +164,7 @@ async def back_up_cluster(
         await context.cluster.read_barrier()
     disk = host.open_disk()
     async with _locked(tasks, target), _hold_gc_watermark(settings, context, disk):
-        with _scratch_directory(settings, disk) as scratch:
+        with scratch_directory(settings, disk) as scratch:
             existing_backups = await run(complete_backups, target)
             # Backup names must sort in creation order, even if a clock was wrong.
             newest_ms = max(map(backup_time_ms, existing_backups), default=0)
@@ -273,40 +271,6 @@ async def _hold_gc_watermark(
         watermark_file.close()
 
 
-@contextmanager
-def _scratch_directory(settings: Settings, disk: Disk) -> Iterator[str]:
-    """Locks and yields an empty scratch directory for the rows of a backup or restore."""
-    directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
-    disk.make_directory(directory)
-    busy_error = BackupTargetError(
-        "another backup or restore is running on this node: wait for it to finish"
-    )
-    with locked_for_backup(directory, busy_error, disk):
-        _clear_directory(disk, directory)
-        try:
-            yield directory
-        finally:
-            _clear_directory(disk, directory)
-
-
-def clear_scratch(settings: Settings) -> None:
-    """Removes the temporary files left on this node by a killed backup or restore."""
-    directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
-    if Path(directory).is_dir():
-        with (
-            suppress(BackupTargetError, DeviceError, StorageFullError),
-            _scratch_directory(settings, OsDisk()),
-        ):
-            pass
-
-
-def _clear_directory(disk: Disk, directory: str) -> None:
-    for name in disk.list_directory(directory, layout.BACKUP_SCRATCH):
-        if name != LOCK:
-            with suppress(FileNotFoundError):
-                disk.remove(posixpath.join(directory, name))
-
-
 def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
     """Returns the backup with the given name, or the newest backup if `name` is empty.
 
@@ -345,7 +309,7 @@ async def restore_cluster(
             "key of the original cluster"
         )
     with (
-        _scratch_directory(settings, host.open_disk()) as scratch,
+        scratch_directory(settings, host.open_disk()) as scratch,
         closing(host.create_index(posixpath.join(scratch, "rows.db"))) as index,
     ):
         await context.tasks.run_blocking(_load_rows, index, target, backup, progress)

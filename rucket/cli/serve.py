@@ -9,7 +9,6 @@ import typer
 
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
-from rucket.daemon.machine.start import check_machine_start, run_machine
 from rucket.daemon.server import run_server
 from rucket.daemon.start_checks import check_start
 from rucket.daemon.version import VERSION
@@ -18,6 +17,8 @@ from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.config.settings import Settings
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
@@ -162,13 +163,18 @@ def start_or_check(settings: Settings, *, check: bool) -> None:
             "machine.convert and machine.peer_bind apply only to a store with parity. Set "
             "machine.disks, or remove these settings"
         )
+    check_only = check_start
+    run: Callable[[Settings, Callable[[], None]], int] = run_server
+    if settings.machine.disks:
+        from rucket.daemon.machine.start import check_machine_start, run_machine
+
+        check_only, run = check_machine_start, run_machine
     if check:
         configure_logging("warning", pretty=True, process="check")
-        is_running = (check_machine_start if settings.machine.disks else check_start)(settings)
+        is_running = check_only(settings)
         state = f"a server {'is running' if is_running else 'can start'} on {_data_paths(settings)}"
         typer.echo(f"the settings are valid; {state}")
         return
-    run = run_machine if settings.machine.disks else run_server
     raise typer.Exit(run(settings, lambda: _print_banner(settings)))
 
 

@@ -15,7 +15,6 @@ from rucket.cluster.placement import FragmentsPer
 from rucket.daemon.clock_watch import confirm_by_clients
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.device_monitor import follow_device_flags
-from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.telemetry.request_tracing import build_request_tracing
@@ -30,8 +29,6 @@ from rucket.daemon.wiring.build import (
 )
 from rucket.daemon.wiring.immediate_reads import build_immediate_reads
 from rucket.daemon.wiring.listeners import malformed_request_response
-from rucket.daemon.wiring.regions import serve_regions
-from rucket.daemon.wiring.replicas import serve_replicas
 from rucket.devices.node_devices import watch_devices
 from rucket.jobs.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
@@ -133,10 +130,14 @@ async def main(
     )
     blob_server = None
     if parts.cluster is not None:
+        from rucket.daemon.membership.cluster_nodes import follow_nodes
+
         cluster = parts.cluster
         node_watcher = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
         background.append(spawn(node_watcher, "cluster-nodes"))
     if parts.cluster is not None and build_console is None:
+        from rucket.daemon.wiring.replicas import serve_replicas
+
         blob_server = await serve_replicas(
             settings,
             parts.devices.blobs,
@@ -147,6 +148,8 @@ async def main(
         )
     region_server = None
     if settings.geo.is_enabled and build_console is None:
+        from rucket.daemon.wiring.regions import serve_regions
+
         region_server = await serve_regions(settings, parts.context, application, tracing)
     await DECLARATIONS.delay_listening(settings, parts.context, stop)
     address = settings.server.bind_address if build_console is None else settings.console_address

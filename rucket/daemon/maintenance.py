@@ -13,7 +13,7 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from rucket.backup.cluster_backup import clear_scratch
+from rucket.backup.scratch import clear_scratch
 from rucket.daemon.clock_watch import ClockWatch, trusted_time_file
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.device_monitor import start_device_monitor

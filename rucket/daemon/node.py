@@ -13,10 +13,7 @@ import os
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.log.outage_reports import report_outages
-from rucket.daemon import database_node
 from rucket.daemon.data_directory_watch import require_working, watch_data_directory
-from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.version_upgrade import (
     KnownVersions,
     raise_standalone_version,
@@ -34,7 +31,6 @@ from rucket.datadir.damaged_metadata import (
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.device_metrics import DataDirectoryMetrics
-from rucket.recovery.full_recovery import run_full_check
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemRandom
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -77,6 +73,8 @@ async def _main(
     settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     if settings.database.is_enabled:
+        from rucket.daemon import database_node
+
         await database_node.main(settings, row_versions, stop, notify_ready)
         return
     try:
@@ -196,6 +194,9 @@ async def _run(node: NodeParts, settings: Settings) -> None:
         ),
     ]
     if node.member is not None:
+        from rucket.cluster.log.outage_reports import report_outages
+        from rucket.daemon.membership.cluster_nodes import follow_nodes
+
         member, index = node.member, SqliteIndexReader(node.directory.index)
         jobs.append(
             follow_nodes(
@@ -221,6 +222,8 @@ def _open(node: NodeParts, settings: Settings) -> int:
 def _open_metadata(node: NodeParts, settings: Settings) -> int:
     node.install_snapshot()
     if settings.storage.wal.recovery == "full":
+        from rucket.recovery.full_recovery import run_full_check
+
         key = settings.auth.sealing_key_bytes or node.directory.read_sealing_key()
         run_full_check(OsDisk(), node.directory, key)
     return node.open()

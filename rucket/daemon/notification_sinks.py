@@ -77,7 +77,7 @@ def _webhook(settings: WebhookTargetSettings) -> MessageSink:
 
 
 def _kafka(settings: KafkaTargetSettings) -> MessageSink:
-    from rucket.net.notifications.kafka_sink import KafkaSink, KafkaTarget  # noqa: PLC0415
+    from rucket.net.notifications.kafka_sink import KafkaSink, KafkaTarget
 
     target = KafkaTarget(
         brokers=settings.brokers,
@@ -92,7 +92,7 @@ def _kafka(settings: KafkaTargetSettings) -> MessageSink:
 
 
 def _amqp(settings: AmqpTargetSettings) -> MessageSink:
-    from rucket.net.notifications.amqp_sink import AmqpSink, AmqpTarget  # noqa: PLC0415
+    from rucket.net.notifications.amqp_sink import AmqpSink, AmqpTarget
 
     url = urlsplit(settings.read_secret("url"))
     target = AmqpTarget(

@@ -16,7 +16,6 @@ from rucket.model.errors import (
     ConfigurationError,
     OperatingError,
 )
-from rucket.net.certificate_dates import validity_problem
 from rucket.observe.log import get_logger
 from rucket.runtime.system import SystemClock
 
@@ -150,6 +149,8 @@ def check_tls(settings: Settings) -> None:
     """
     certificate, key = settings.server.tls_cert, settings.server.tls_key
     if certificate is not None and key is not None:
+        from rucket.net.certificate_dates import validity_problem
+
         load_certificate(certificate, key)
         if reason := validity_problem(certificate, SystemClock().wall_ms()):
             _log.warning(

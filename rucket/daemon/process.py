@@ -63,7 +63,6 @@ def tune_memory() -> None:
     although reference counting frees almost all per-request objects.
     """
     keep_freed_memory()
-    gc.collect()
     gc.freeze()
     gc.set_threshold(*_COLLECTOR_THRESHOLDS)
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from rucket.cluster.consensus.engine import check_engine
 from rucket.config.declarations import read_declarations
 from rucket.daemon.device_monitor import member_of
 from rucket.daemon.membership.discovery import build_finder
@@ -53,6 +52,8 @@ def check_machine(settings: Settings) -> Settings:
     check_targets(settings.notifications)
     check_open_files(settings)
     if settings.cluster.is_enabled:
+        from rucket.cluster.consensus.engine import check_engine
+
         check_engine()
     if not os.path.lexists(settings.storage.data_dir / LOCK_NAME):
         for path in (settings.storage.data_dir, *(each.path for each in settings.storage.devices)):

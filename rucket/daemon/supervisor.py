@@ -32,6 +32,7 @@ from rucket.daemon.handshake import FINAL_EXIT_CODES, ExitCode
 from rucket.daemon.process import prepare_children
 from rucket.daemon.process_slot import ProcessSlot, describe_exit, exited_cleanly
 from rucket.daemon.shutdown import Shutdown
+from rucket.daemon.subsystems import configured_modules
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
 from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory
@@ -54,9 +55,6 @@ ROLE_MODULES: Final = {
 
 CONSOLE_MODULE: Final = "rucket.daemon.console"
 """The console process is a gateway with its own module, which is imported only if it is needed."""
-
-LAZY_MODULES: Final = ("pyeclib.ec_iface",)
-"""Libraries that the children would otherwise each import during a request."""
 
 START_ATTEMPTS_MAX: Final = 5
 """The server stops if a process exits this many times in a row without ever becoming ready."""
@@ -99,7 +97,7 @@ class Supervisor:
         ]
         if settings.console.enabled:
             specs.append(replace(specs[1], module=CONSOLE_MODULE, name="console"))
-        self._modules = [*(spec.module for spec in specs), *LAZY_MODULES]
+        self._modules = [*(spec.module for spec in specs), *configured_modules(settings)]
         self._slots = [ProcessSlot(spec, lock_descriptor) for spec in specs]
         self._node = self._slots[0]
         self._selector = selectors.DefaultSelector()

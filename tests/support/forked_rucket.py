@@ -231,6 +231,10 @@ def _serve(descriptor: int) -> None:
         importlib.import_module(f"rucket.cli.{name}")
     for module in importlib.import_module("rucket.daemon.supervisor").ROLE_MODULES.values():
         importlib.import_module(module)
+    importlib.import_module("rucket.daemon.machine.start")
+    for modules in importlib.import_module("rucket.daemon.subsystems").SUBSYSTEMS.values():
+        for module in modules:
+            importlib.import_module(module)
     gc.freeze()
     gc.enable()
     with socket.socket(fileno=descriptor) as requests:

@@ -18,7 +18,8 @@ from rucket.daemon.process import prepare_children
 from rucket.daemon.process_control import raise_open_files_limit, use_one_arena
 from rucket.daemon.server import exit_on_signals
 from rucket.daemon.start_checks import check_start
-from rucket.daemon.supervisor import CONSOLE_MODULE, LAZY_MODULES, ROLE_MODULES
+from rucket.daemon.subsystems import SUBSYSTEMS, configured_modules
+from rucket.daemon.supervisor import CONSOLE_MODULE, ROLE_MODULES
 from rucket.daemon.version import VERSION
 from rucket.datadir.access import is_in_use
 from rucket.datadir.data_directory import DataDirectory
@@ -79,7 +80,8 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
             console = [CONSOLE_MODULE] if settings.console.enabled else []
             # The processes then share the tables that OpenSSL builds on its first use.
             MemberIdentity("machine", store.store_id, clock)
-            prepare_children([*ROLE_MODULES.values(), *console, *LAZY_MODULES])
+            subsystems = [*SUBSYSTEMS["cluster"], *configured_modules(settings)]
+            prepare_children([*ROLE_MODULES.values(), *console, *subsystems])
 
         def announce() -> None:
             _log.info(

@@ -193,7 +193,7 @@ def build_finder(cluster: ClusterSettings) -> MemberFinder:
     if isinstance(source, HostsSource):
         return HostMemberFinder(source.hosts)
     # Import lazily, so that the DNS library does not take up memory in every process.
-    from rucket.net.cluster.dns_members import DnsMemberFinder  # noqa: PLC0415
+    from rucket.net.cluster.dns_members import DnsMemberFinder
 
     server = cluster.dns_server_address
     return DnsMemberFinder(

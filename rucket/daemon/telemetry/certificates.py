@@ -13,7 +13,6 @@ from pydantic import BaseModel
 
 from rucket.daemon.tls_certificate import load_certificate
 from rucket.model.errors import ConfigurationError
-from rucket.net.certificate_dates import chain_expiry_s, trust_expiry_s
 from rucket.net.cluster.member_identity import CERTIFICATE_LIFETIME_DAYS
 from rucket.observe.health_metrics import CERTIFICATE_WARNING_S, CertificateMetrics
 
@@ -125,6 +124,8 @@ class CertificateWatch:
         pem = Path(file.path).read_bytes()
         if pem == self._contents.get(file):
             return
+        from rucket.net.certificate_dates import chain_expiry_s, trust_expiry_s
+
         if file.setting == _SERVER and self._key is not None:
             load_certificate(Path(file.path), self._key)
         self._expiry_s[file] = trust_expiry_s(pem, now_s) if file.is_ca else chain_expiry_s(pem)

@@ -16,7 +16,6 @@ from rucket.jobs.throttle import Throttle
 from rucket.observe.replication_metrics import ReplicationMetrics
 from rucket.ports.transfer_window import TRANSFERS_MAX
 from rucket.service.bucket_replication.targets import LARGE_SIZE_BYTES_MIN
-from rucket.wire.s3_client.peer import S3Peer
 from rucket.wire.s3_client.replication_target import PARTS_AT_ONCE, RemoteTarget
 from rucket.wire.sigv4.signer import SigningCredentials
 
@@ -57,6 +56,8 @@ def build_replication(
         destination: ReplicaTarget = LocalTarget(context)
         lanes = Lanes(math.inf)
         if target is not None and peer is not None:
+            from rucket.wire.s3_client.peer import S3Peer
+
             credentials = SigningCredentials(
                 target.access_key, target.secret_key.get_secret_value(), target.region
             )

@@ -16,12 +16,7 @@ from dataclasses import dataclass, fields, replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
-from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
-from rucket.cluster.fragments.open_fragments import OpenFragments
-from rucket.cluster.fragments.streams import FragmentStreams
 from rucket.cluster.fullness import is_full, is_in_full_minority
-from rucket.cluster.log.snapshot_install import install_or_discard_snapshot
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
 from rucket.daemon.telemetry.request_tracing import TracedCommits
@@ -30,7 +25,6 @@ from rucket.daemon.wiring.checkpoints import IndexSize, data_directory_budget, m
 from rucket.daemon.wiring.database import open_log
 from rucket.daemon.wiring.index_readers import event_loop_index, remote_index, thread_safe_index
 from rucket.daemon.wiring.regions import build_peers, connect_regions
-from rucket.daemon.wiring.replicas import ClusterParts, connect_cluster
 from rucket.daemon.wiring.replicated_log import (
     SYNC_ON_REQUEST,
     ReplicatedLogParts,
@@ -116,6 +110,7 @@ if TYPE_CHECKING:
     from pydantic import SecretStr
 
     from rucket.config.settings import Settings
+    from rucket.daemon.wiring.replicas import ClusterParts
     from rucket.datadir.data_directory import DataDirectory
     from rucket.net.region_client import RegionClient
     from rucket.ports.blobs import Blobs
@@ -168,6 +163,8 @@ class NodeParts:
             CorruptionError: the snapshot is corrupt.
         """
         if self.member is not None:
+            from rucket.cluster.log.snapshot_install import install_or_discard_snapshot
+
             install_or_discard_snapshot(
                 self.disk, self.member.paths, self.index, SystemRandom(), self.reserve.release
             )
@@ -459,7 +456,13 @@ def _build_client(
     tasks = create_tasks(thread_count, waiting_count_max)
     index = SqliteIndexReader(directory.index)
     is_maintenance = not serves_requests and row_versions is not None
-    cluster = connect_cluster(settings.cluster, index, directory, sends_heartbeats=is_maintenance)
+    cluster = None
+    if settings.cluster.is_enabled:
+        from rucket.daemon.wiring.replicas import connect_cluster
+
+        cluster = connect_cluster(
+            settings.cluster, index, directory, sends_heartbeats=is_maintenance
+        )
     devices = open_node_devices(
         directory,
         settings.storage,
@@ -511,13 +514,26 @@ def _build_client(
         )
     blobs: Blobs = devices.blobs
     memory, blob_streams = UploadMemory(settings.server.body_memory_bytes_max), None
+    repair_backlog = None
     if cluster is not None:
+        from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
+        from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
+
+        repair_backlog = ClusterRepairBacklog(
+            cluster.members,
+            repair_work_file(directory).read,
+            absent_replicas_file(directory).read,
+            devices.blobs,
+        )
         threads = SystemThreads()
         budget = TransferMemory(memory, threads.lock())
         blobs = ReplicatedBlobs(
             devices.blobs, cluster.members, threads, random, settings.cluster.redundancy, budget
         )
         if serves_requests:
+            from rucket.cluster.fragments.open_fragments import OpenFragments
+            from rucket.cluster.fragments.streams import FragmentStreams
+
             fragments = OpenFragments(devices.blobs, tasks)
             blob_streams = FragmentStreams(fragments, cluster.members, tasks, clock, budget)
     encryption = ObjectEncryption(
@@ -558,14 +574,7 @@ def _build_client(
         offloading_index=offloading_index,
         node_count=lambda: 1 if members is None else len(members.full_map.nodes),
         cluster=None if cluster is None else node,
-        repair_backlog=None
-        if cluster is None
-        else ClusterRepairBacklog(
-            cluster.members,
-            repair_work_file(directory).read,
-            absent_replicas_file(directory).read,
-            devices.blobs,
-        ),
+        repair_backlog=repair_backlog,
         peer_regions=region_clients,
         devices=DeviceAdministration(directory, index=thread_safe_index(settings)),
     )

@@ -10,11 +10,6 @@ from contextlib import closing
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket.database.binding import check_database, read_binding
-from rucket.database.confirmation import PositionConfirmer
-from rucket.database.history import CheckedReader
-from rucket.database.local_copy import local_mark
-from rucket.database.log_reader import DatabaseLogReader
 from rucket.datadir.metadata_mode import require_database_mode, require_embedded_mode
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
@@ -32,6 +27,7 @@ if TYPE_CHECKING:
 
     from rucket.config.database import DatabaseSettings
     from rucket.config.settings import Settings
+    from rucket.database.confirmation import PositionConfirmer
     from rucket.ports.database import Database, DatabaseReader, Mark
     from rucket.ports.log import LogReader
 
@@ -64,7 +60,7 @@ def _connect(
     is_reader: bool = False,
 ) -> Database:
     try:
-        from rucket.database.postgres import adapter, budget, pool  # noqa: PLC0415 -- an extra
+        from rucket.database.postgres import adapter, budget, pool
     except ImportError as error:
         raise ConfigurationError(
             "database.url needs the PostgreSQL driver. Install Rucket again with the `postgres` "
@@ -109,10 +105,15 @@ def _readers_of(settings: Settings) -> _ProcessReaders:
 def _process_readers(
     _pid: int, settings: DatabaseSettings, index_path: str, workers: int
 ) -> _ProcessReaders:
+    from rucket.database.confirmation import PositionConfirmer
+    from rucket.database.history import CheckedReader
+
     index, lock = SqliteIndexReader(index_path), threading.Lock()
 
     def read_mark() -> Mark | None:
         with lock:
+            from rucket.database.local_copy import local_mark
+
             return index.read(local_mark)
 
     def count_nodes() -> int:
@@ -127,6 +128,8 @@ def _process_readers(
 def open_log(settings: Settings, *, outlines: bool = False) -> LogReader:
     """Opens a reader for the log, wherever it is stored. See `DatabaseLogReader` for `outlines`."""
     if settings.database.is_enabled:
+        from rucket.database.log_reader import DatabaseLogReader
+
         return DatabaseLogReader(shared_reader(settings), outlines=outlines)
     return LogTail(OsDisk(), settings.storage.directory.log)
 
@@ -145,10 +148,14 @@ def check_metadata_mode(settings: Settings) -> None:
             "unfinished move, then run `rucket database move-out`",
         )
         return
+    from rucket.database.binding import read_binding
+
     require_database_mode(directory)
     bound = read_binding(directory.disk, directory.database_binding)
     with closing(connect(settings)) as database:
         try:
+            from rucket.database.binding import check_database
+
             check_database(database, owner_of(settings), bound)
         except DatabaseUnavailableError as error:
             raise DatabaseUnavailableError(f"cannot use database.url: {error}") from error

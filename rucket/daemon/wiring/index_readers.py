@@ -8,14 +8,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.daemon.wiring.database import position_confirmer, shared_reader
-from rucket.database.reads.remote_reader import RemoteIndexReader
-from rucket.database.reads.split_reader import SplitIndexReader
 from rucket.datadir.host import SYSTEM_HOST
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndexReader
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
+    from rucket.database.reads.remote_reader import RemoteIndexReader
     from rucket.datadir.host import Host
     from rucket.ports.cluster import Cluster
     from rucket.ports.index import IndexReader
@@ -25,6 +24,8 @@ def remote_index(settings: Settings) -> RemoteIndexReader | None:
     """Returns a blocking reader of the metadata database, or None if the index is embedded."""
     if not settings.database.is_enabled:
         return None
+    from rucket.database.reads.remote_reader import RemoteIndexReader
+
     return RemoteIndexReader(shared_reader(settings), position_confirmer(settings).confirm)
 
 
@@ -45,6 +46,8 @@ def event_loop_index(settings: Settings, local: IndexReader, node: Cluster) -> I
         return local
     # Dedicated threads keep an unresponsive database from delaying other work. Queries use only
     # half of the connections, so that they cannot starve the lookups.
+    from rucket.database.reads.split_reader import SplitIndexReader
+
     queries = AsyncioTasks(max(1, settings.database.connections_max // 2))
     database = shared_reader(settings)
     return SplitIndexReader(local, database, queries, node.read_barrier, AsyncioTasks(1))

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from rucket.cluster.blobs.missing_replicas import scanning_peer
-from rucket.cluster.log.history_reader import ClusterLogReader
 from rucket.jobs.log_follower import FollowerPorts
 from rucket.observe.job_metrics import EventMetrics
 from rucket.observe.repair_metrics import RepairMetrics
@@ -79,6 +77,8 @@ class JobPorts:
         """
         if self.cluster is None or not self.resources.settings.database.is_enabled:
             return True
+        from rucket.cluster.blobs.missing_replicas import scanning_peer
+
         return scanning_peer(self.cluster.members) is None
 
     def open_follower(self) -> FollowerPorts:
@@ -86,6 +86,8 @@ class JobPorts:
         context, resources = self.context, self.resources
         index, log = resources.open_index(), resources.open_log()
         if self.cluster is not None and not resources.settings.database.is_enabled:
+            from rucket.cluster.log.history_reader import ClusterLogReader
+
             log = ClusterLogReader(log, self.cluster.members)
         tasks = resources.create_tasks(1)
         return FollowerPorts(index, log, context.commits, tasks, context.clock, context.random)

@@ -10,11 +10,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn, TypeAlias
 
-from rucket.cluster.blobs.widening import WideningPolicy
-from rucket.cluster.down_nodes import DownNodeTracker
-from rucket.cluster.stripe_layout import StripeLayoutCheck
-from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
-from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.daemon.membership.index_freshness import IndexFreshness
 from rucket.daemon.wiring.audit import build_audit_deliveries
 from rucket.daemon.wiring.bucket_replication import build_replication
@@ -22,13 +17,7 @@ from rucket.daemon.wiring.checkpoints import build_checkpoints, hold_checkpoint_
 from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.pacing import build_governor
-from rucket.daemon.wiring.refetch import build_refetch
 from rucket.daemon.wiring.regions import build_old_state_guard, build_streams
-from rucket.daemon.wiring.replicas import (
-    build_missing_replica_counter,
-    build_replica_repair,
-    total_disk_usage,
-)
 from rucket.daemon.wiring.storage_jobs import (
     build_backup_job,
     build_compactions,
@@ -43,9 +32,6 @@ from rucket.devices.node_devices import DeviceWatch
 from rucket.jobs.compaction import close_removed_segments
 from rucket.jobs.garbage import orphans_job
 from rucket.jobs.garbage_age import watch_garbage
-from rucket.jobs.history import history_job
-from rucket.jobs.missed_deletions import MissedDeletions
-from rucket.jobs.reencoding import ReencodeJob
 from rucket.jobs.reference_audit import ReferenceAudit
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner
 from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
@@ -115,6 +101,8 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     freshness = IndexFreshness(context, partial(_refresh_nodes, settings, ports))
     repair = None
     if cluster is not None:
+        from rucket.daemon.wiring.replicas import build_replica_repair
+
         repair = build_replica_repair(
             settings,
             ports.devices.blobs,
@@ -180,12 +168,16 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
     has_history = context.index.read(records_changes)
     if streams or has_history:
+        from rucket.jobs.history import history_job
+
         conflict_ms = round(settings.geo.conflict_days * _DAY_MS)
         jobs.append(history_job(expiring.context, guard, conflict_ms))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.restrictions.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]
     if streams:
+        from rucket.daemon.wiring.refetch import build_refetch
+
         refetch_jobs, loss_watch = build_refetch(settings, ports, throttle)
         jobs += refetch_jobs
         monitors += [("loss-watch", loss_watch.run), ("old-state", guard.watch)]
@@ -202,6 +194,12 @@ def _cluster_jobs(
     freshness: IndexFreshness,
 ) -> list[Job]:
     """Builds the jobs that only the nodes of a cluster run."""
+    from rucket.cluster.blobs.widening import WideningPolicy
+    from rucket.cluster.stripe_layout import StripeLayoutCheck
+    from rucket.daemon.wiring.replicas import build_missing_replica_counter
+    from rucket.jobs.missed_deletions import MissedDeletions
+    from rucket.jobs.reencoding import ReencodeJob
+
     cluster, context, resources = settings.cluster, ports.context, ports.resources
     local, rate = ports.devices.blobs, cluster.repair_max_bytes_per_s
     layout_check = StripeLayoutCheck(local, members)
@@ -264,6 +262,10 @@ def _cluster_monitors(
     repair: ReplicaParts,
     freshness: IndexFreshness,
 ) -> list[NamedMonitor]:
+    from rucket.cluster.down_nodes import DownNodeTracker
+    from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings
+    from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
+
     cluster, context, index = settings.cluster, ports.context, ports.index
     down_nodes = DownNodeTracker(cluster.out_after_s, cluster.repair_fill_max)
     usage = _local_usage(ports.resources)
@@ -286,10 +288,14 @@ def _cluster_monitors(
 
 def _refresh_nodes(settings: Settings, ports: JobPorts) -> None:
     if ports.cluster is not None:
+        from rucket.daemon.membership.cluster_nodes import read_cluster
+
         ports.cluster.update(read_cluster(ports.index, settings.cluster))
 
 
 def _local_usage(resources: JobResources) -> Callable[[], DiskUsage]:
+    from rucket.daemon.wiring.replicas import total_disk_usage
+
     return partial(total_disk_usage, DeviceWatch(resources.directory.root, resources.disk))
 
 

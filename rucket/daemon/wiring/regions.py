@@ -12,25 +12,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.wiring.listeners import serve_nodes
-from rucket.jobs.regions.comparison import RegionComparison
-from rucket.jobs.regions.comparison_pass import ComparisonPorts
-from rucket.jobs.regions.replication import RegionStream, StreamPorts
-from rucket.jobs.regions.restrictions.lane import RestrictionLane
-from rucket.jobs.regions.window import REQUEST_COUNT_MAX
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.outbound_proxy import DIRECT
-from rucket.net.paced_client import PacedHttpClient
-from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
-from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.old_state import OldStateGuard
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.peers import Peer
-from rucket.wire.internode.region_server import IN_MEMORY_BYTES_MAX, RegionsApp
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -38,18 +27,24 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_ports import JobPorts
+    from rucket.jobs.regions.comparison import RegionComparison
+    from rucket.jobs.regions.comparison_pass import ComparisonPorts
+    from rucket.jobs.regions.replication import RegionStream, StreamPorts
+    from rucket.jobs.regions.restrictions.lane import RestrictionLane
     from rucket.net.http.server import HttpServer
+    from rucket.net.region_client import RegionClient
     from rucket.observe.replication_metrics import RegionMetrics
     from rucket.ports.asgi import Application
     from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.peers import Peer
 
 _SEND_TIMEOUT_S: Final = 60.0
 _IDLE_S: Final = 120.0
 _MESSAGE_THREAD_COUNT: Final = 32
 _REQUEST_THREAD_COUNT: Final = 64
-_STREAM_THREAD_COUNT: Final = REQUEST_COUNT_MAX + 8
-"""The spare threads read the log and send handshakes while the window is full."""
+_SPARE_THREAD_COUNT: Final = 8
+"""A stream's spare threads read the log and send handshakes while its window is full."""
 
 _PURPOSE: Final = "regions"
 _BURST_S: Final = 0.25
@@ -73,6 +68,9 @@ def connect_regions(settings: Settings) -> dict[str, RegionClient]:
     """Creates a client for each peer region, keyed by region name."""
     if not settings.geo.is_enabled:
         return {}
+    from rucket.net.paced_client import PacedHttpClient
+    from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
+
     tls = region_identity(settings).client
     clock = SystemClock()
     return {
@@ -101,6 +99,8 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
 
     Threads start on demand.
     """
+    from rucket.service.geo.peers import Peer
+
     make_pool = settings.tracing.create_tasks
     return [
         Peer(
@@ -121,6 +121,8 @@ async def serve_regions(
     Args:
         s3: the application that handles forwarded client requests.
     """
+    from rucket.wire.internode.region_server import IN_MEMORY_BYTES_MAX, RegionsApp
+
     application: Application = RegionsApp(
         context, s3, buffer_bytes(IN_MEMORY_BYTES_MAX, settings.server.workers)
     )
@@ -154,15 +156,23 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
     clients = resources.connect_regions()
     if not clients:
         return []
+    from rucket.observe.comparison_metrics import ComparisonMetrics
+
     observer, local_region = job_ports.observers.regions(), settings.server.region
     comparison_metrics = ComparisonMetrics()
     # New clients have their own connections and their own share of `geo.max_bytes_per_s`.
     lane_clients = resources.connect_regions()
     streams = []
     for name, client in clients.items():
+        from rucket.jobs.regions.comparison import RegionComparison
+        from rucket.jobs.regions.replication import RegionStream, StreamPorts
+        from rucket.jobs.regions.restrictions.lane import RestrictionLane
+        from rucket.jobs.regions.window import REQUEST_COUNT_MAX
+        from rucket.service.geo.outgoing import OutgoingChanges
+
         logs = resources.open_log(), resources.open_log()
         indexes = resources.open_index(), resources.open_index()
-        tasks = resources.create_tasks(_STREAM_THREAD_COUNT, is_traced=True)
+        tasks = resources.create_tasks(REQUEST_COUNT_MAX + _SPARE_THREAD_COUNT, is_traced=True)
         sealing_key, lock = context.settings.sealing_key, SystemThreads().lock()
         outgoing = OutgoingChanges(
             local_region, indexes[0], context.blobs, context.encryption, sealing_key, lock
@@ -191,6 +201,9 @@ def build_old_state_guard(job_ports: JobPorts) -> OldStateGuard:
 
 
 def _lane_ports(job_ports: JobPorts, client: PeerRegion, observer: RegionMetrics) -> StreamPorts:
+    from rucket.jobs.regions.replication import StreamPorts
+    from rucket.service.geo.outgoing import OutgoingChanges
+
     context, resources = job_ports.context, job_ports.resources
     index, settings = resources.open_index(), context.settings
     outgoing = OutgoingChanges(
@@ -202,6 +215,9 @@ def _lane_ports(job_ports: JobPorts, client: PeerRegion, observer: RegionMetrics
 
 def _comparison_ports(job_ports: JobPorts, client: PeerRegion) -> ComparisonPorts:
     """Builds the ports of a comparison, which shares the stream's client and bandwidth limit."""
+    from rucket.jobs.regions.comparison_pass import ComparisonPorts
+    from rucket.service.geo.outgoing import OutgoingChanges
+
     context, resources = job_ports.context, job_ports.resources
     index, settings = resources.open_index(), context.settings
     outgoing = OutgoingChanges(

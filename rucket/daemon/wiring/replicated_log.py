@@ -7,14 +7,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.cluster.consensus.engine import patch_engine
-from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
-from rucket.cluster.log.snapshot_install import SnapshotPaths
 from rucket.model.bind_address import parse_bind_address
 from rucket.net.cluster.member_identity import MemberIdentity, derive_key
-from rucket.net.cluster.member_sockets import Address, MemberSockets
-from rucket.net.cluster.refused_connections import Refusal
-from rucket.observe.cluster_metrics import RefusedConnectionMetrics
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
@@ -22,9 +16,12 @@ from rucket.store.wal.wal import Wal
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from rucket.cluster.log.replicated_log import ReplicatedLog
+    from rucket.cluster.log.snapshot_install import SnapshotPaths
     from rucket.config.cluster import ClusterSettings
     from rucket.daemon.membership.cluster_nodes import KnownCluster
     from rucket.datadir.data_directory import DataDirectory
+    from rucket.net.cluster.member_sockets import Address, MemberSockets
     from rucket.ports.clock import Clock
     from rucket.ports.cluster import ClusterView, Membership
     from rucket.ports.disk import Disk
@@ -56,6 +53,10 @@ def connect_members(
     `directory` must already be initialized, because it determines the cluster version that this
     node announces.
     """
+    from rucket.net.cluster.member_sockets import MemberSockets
+    from rucket.net.cluster.refused_connections import Refusal
+    from rucket.observe.cluster_metrics import RefusedConnectionMetrics
+
     bind = cluster.bind_address
     return MemberSockets(
         identity_of(cluster, clock),
@@ -134,6 +135,10 @@ def build_member_log(
     """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
     """
+    from rucket.cluster.consensus.engine import patch_engine
+    from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
+    from rucket.cluster.log.snapshot_install import SnapshotPaths
+
     patch_engine(clock.monotonic_s, lambda: random.uniform(0, 1))
     addresses = addresses_of(cluster)
     sockets = connect_members(cluster, addresses, clock, directory)

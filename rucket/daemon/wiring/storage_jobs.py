@@ -6,7 +6,6 @@ import hashlib
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.backup.scheduled_backups import ConfiguredBackups
 from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.gc_watermark import cluster_watermark
 from rucket.daemon.wiring.build import build_watermark_reader
@@ -17,7 +16,6 @@ from rucket.devices.node_devices import (
     DeviceWatch,
     open_node_devices,
 )
-from rucket.jobs.backups import BackupSchedule
 from rucket.jobs.blob_scrubbing import HeldBlobs
 from rucket.jobs.compaction import PacedCompaction, referenced_blobs
 from rucket.jobs.concurrent_steps import CONCURRENCY_MAX
@@ -40,7 +38,6 @@ from rucket.observe.job_metrics import (
 from rucket.observe.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
 from rucket.service.suspect_blobs import SuspectQueue
-from rucket.store.backups import creation
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.compactor import Compactor
@@ -281,6 +278,10 @@ def _build_drain(
 
 def build_backup_job(settings: Settings, ports: JobPorts) -> Job:
     """Builds the job that creates scheduled backups."""
+    from rucket.backup.scheduled_backups import ConfiguredBackups
+    from rucket.jobs.backups import BackupSchedule
+    from rucket.store.backups import creation
+
     context, resources = ports.context, ports.resources
     metrics = BackupMetrics(settings.backup.interval_s)
     tasks = resources.create_tasks(creation.THREAD_COUNT, is_awaited=False)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from rucket.backup.cluster_backup import open_target
 from rucket.daemon.notification_sinks import create_sink
 from rucket.daemon.wiring.audit import open_audit_sinks
 from rucket.daemon.wiring.checkpoints import CheckpointThrottle, IndexSize
@@ -135,5 +134,7 @@ class SystemResources(JobResources):
 
     @override
     def open_backup_target(self, tasks: Tasks) -> BackupTarget:
+        from rucket.backup.cluster_backup import open_target
+
         backup = self.settings.backup
         return open_target(backup, backup.target, tasks, self.settings.storage.data_dir)

@@ -22,18 +22,17 @@ import os
 import ssl
 from typing import TYPE_CHECKING, Final, cast
 
-from cryptography import x509
-from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from rucket.observe.memory_file import create_memory_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+
+    from cryptography import x509
 
     from rucket.ports.clock import Clock
 
@@ -55,10 +54,9 @@ NO_PEER_KEY: Final = "none"
 
 _KEY_SIZE_BYTES: Final = 32
 _DOMAIN: Final = ".members.rucket"
-_CA_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "rucket members")])
+_CA_NAME: Final = "rucket members"
 _EPOCH: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 _NO_EXPIRY: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
-_PEM: Final = serialization.Encoding.PEM
 
 
 def derive_key(secret: str, purpose: str) -> bytes:
@@ -117,14 +115,16 @@ class MemberIdentity:
         *,
         peer_keys: Sequence[str] = (NO_PEER_KEY,),
     ) -> None:
-        self.name = name
+        from cryptography.hazmat.primitives import serialization
+
+        self.name, pem = name, serialization.Encoding.PEM
         ca_keys = [_ca_key(secret, purpose, peer_key) for peer_key in peer_keys]
         now = _EPOCH + dt.timedelta(milliseconds=clock.wall_ms())
         key = Ed25519PrivateKey.generate()
-        ca_pem = b"".join(_ca_certificate(ca_key).public_bytes(_PEM) for ca_key in ca_keys)
+        ca_pem = b"".join(_ca_certificate(ca_key).public_bytes(pem) for ca_key in ca_keys)
         identity_pem = key.private_bytes(
-            _PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ) + _member_certificate(name, key, ca_keys[0], now).public_bytes(_PEM)
+            pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        ) + _member_certificate(name, key, ca_keys[0], now).public_bytes(pem)
         self.server = _context(ssl.PROTOCOL_TLS_SERVER, ca_pem, identity_pem)
         self.server.num_tickets = 0  # no resumption, so every connection authenticates
         self.client = _context(ssl.PROTOCOL_TLS_CLIENT, ca_pem, identity_pem)
@@ -150,11 +150,13 @@ def _ca_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
 
 def _ca_certificate(ca_key: Ed25519PrivateKey) -> x509.Certificate:
     """Builds the CA certificate, which is identical on every node."""
+    from cryptography import x509
+
     public_key = ca_key.public_key()
     return (
         x509.CertificateBuilder()
-        .subject_name(_CA_NAME)
-        .issuer_name(_CA_NAME)
+        .subject_name(_common_name(_CA_NAME))
+        .issuer_name(_common_name(_CA_NAME))
         .public_key(public_key)
         .serial_number(1)
         .not_valid_before(_EPOCH)
@@ -169,12 +171,14 @@ def _ca_certificate(ca_key: Ed25519PrivateKey) -> x509.Certificate:
 def _member_certificate(
     name: str, key: Ed25519PrivateKey, ca_key: Ed25519PrivateKey, now: dt.datetime
 ) -> x509.Certificate:
-    uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    from cryptography import x509
+
+    uses = [x509.ExtendedKeyUsageOID.SERVER_AUTH, x509.ExtendedKeyUsageOID.CLIENT_AUTH]
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
         x509.CertificateBuilder()
-        .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
-        .issuer_name(_CA_NAME)
+        .subject_name(_common_name(name))
+        .issuer_name(_common_name(_CA_NAME))
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - dt.timedelta(days=CLOCK_SKEW_DAYS_MAX))
@@ -190,7 +194,15 @@ def _member_certificate(
     )
 
 
+def _common_name(name: str) -> x509.Name:
+    from cryptography import x509
+
+    return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
+
+
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
+    from cryptography import x509
+
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         content_commitment=False,

@@ -10,7 +10,6 @@ import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-import jwt
 import msgspec
 
 from rucket.model.errors import ExpiredTokenException, InvalidIdentityToken
@@ -72,6 +71,8 @@ def _public_key(entry: object) -> PublicKey | None:
     algorithms = tuple(name for name in possible if entry.get("alg", name) == name)
     if not algorithms:
         return None
+    import jwt
+
     public = {name: entry[name] for name in _PUBLIC_MEMBERS if name in entry}
     try:
         key = jwt.PyJWK(public, algorithms[0]).key
@@ -97,6 +98,8 @@ class UnverifiedToken:
         Raises:
             InvalidIdentityToken: The token is malformed or uses an algorithm that is not accepted.
         """
+        import jwt
+
         try:
             parts = jwt.PyJWS().decode_complete(text, options={"verify_signature": False})
             claims = msgspec.json.decode(parts["payload"], type=dict[str, Any])
@@ -111,6 +114,8 @@ class UnverifiedToken:
 
     def is_signed_by(self, key: PublicKey) -> bool:
         """Returns whether `key` verifies the signature."""
+        import jwt
+
         if self.header.get("kid", key.key_id) != key.key_id:
             return False
         try:

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from rucket.backup.cluster_backup import clear_scratch, open_target
+from rucket.backup.cluster_backup import open_target
+from rucket.backup.scratch import clear_scratch
 from rucket.config.settings import Settings
 from rucket.config.sources import load_settings
 from rucket.model.errors import ConfigurationError

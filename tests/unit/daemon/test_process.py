@@ -14,9 +14,11 @@ import ctypes, json, os
 from pathlib import Path
 from prometheus_client import REGISTRY
 from rucket.daemon.process import prepare_children
+from rucket.daemon.subsystems import SUBSYSTEMS
 before = set(os.listdir("/proc/self/fd"))
 metrics = {metric.name for metric in REGISTRY.collect()}
-prepare_children(["rucket.daemon.node", "rucket.daemon.gateway", "rucket.daemon.maintenance"])
+roles = ["rucket.daemon.node", "rucket.daemon.gateway", "rucket.daemon.maintenance"]
+prepare_children(roles + [name for names in SUBSYSTEMS.values() for name in names])
 
 
 class Allocated(ctypes.Structure):  # mallinfo(3)

@@ -121,10 +121,12 @@ class ImmediateReads:
         context, clock = self._context, self._context.clock
         started_s = clock.monotonic_s()
         raw_path, _, raw_query = target.partition(b"?")
-        if raw_query not in _PLAIN_QUERIES or not self._queue.is_open(started_s):
+        if not (
+            raw_query in _PLAIN_QUERIES and self._queue.is_open(started_s) and self._is_allowed()
+        ):
             return False
         fields = decode_headers(headers)
-        if not (_PLAIN_HEADERS.issuperset(fields) and self._is_allowed()):
+        if not _PLAIN_HEADERS.issuperset(fields):
             return False
         # The credential only keeps the entries of different users apart. It proves nothing.
         credential = (

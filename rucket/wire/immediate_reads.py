@@ -128,14 +128,15 @@ class ImmediateReads:
         fields = decode_headers(headers)
         if not _PLAIN_HEADERS.issuperset(fields):
             return False
-        # The credential only keeps the entries of different users apart. It proves nothing.
-        credential = (
-            fields["authorization"].partition("/")[0] if "authorization" in fields else None
-        )
+        # The access key only keeps the entries of different users apart. It proves nothing. It
+        # ends at a slash in Signature Version 4, and at a colon in Version 2.
+        credential = fields.get("authorization")
+        if credential is not None:
+            credential = credential.partition("/")[0].partition(":")[0]
         key = (method, target, credential, *map(fields.get, SELECTING_HEADERS))
         entry = self._cache.get(key)
-        if entry is None and self._left_to_skip:
-            self._left_to_skip -= 1
+        if entry is None and (self._left_to_skip or self._is_index_cold()):
+            self._left_to_skip = max(self._left_to_skip - 1, 0)
             return False
         received_ms = clock.wall_ms()
         try:
@@ -160,8 +161,8 @@ class ImmediateReads:
             ):
                 if entry is not None:
                     self._cache.discard(key)
-                if context.offloading_index is not None and context.offloading_index.is_needed():
-                    return False  # Reading a row could block the event loop.
+                    if self._is_index_cold():
+                        return False
                 entry = self._run_operation(key, read)
         except Exception:  # noqa: BLE001 - the application repeats the request and reports errors
             self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
@@ -195,6 +196,11 @@ class ImmediateReads:
             )
         )
         return True
+
+    def _is_index_cold(self) -> bool:
+        """Whether reading a row could block the event loop."""
+        offloading = self._context.offloading_index
+        return offloading is not None and offloading.is_needed()
 
     def _new_request_ids(self) -> str:
         """Generates many IDs with one system call, and returns one of them."""

@@ -9,7 +9,9 @@ inputs differ:
 - The context contains the settings and an index that records its reads. Any use of another port,
   such as the clock, the blobs or the encryption keys, raises `NotIsolatedError`.
 
-If an operation starts to use a new input, it therefore becomes uncacheable instead of stale.
+If an operation starts to use another port, it therefore becomes uncacheable instead of stale. The
+request has no such guard. Its time is 0, and its scheme, client address, region and similar fields
+are empty. An operation may use these fields only for requests that have an unlisted header.
 """
 
 from __future__ import annotations

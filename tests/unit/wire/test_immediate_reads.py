@@ -1,9 +1,12 @@
 """Immediate reads: what is cached, what is left to the application, and what bounds the cache."""
 
+import base64
+import hmac
 import json
 import tracemalloc
 from dataclasses import replace
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,9 +15,10 @@ from rucket.ports.index import Table, UntrackedReadError
 from rucket.state.rows import find_bucket, object_row_key
 from rucket.wire import immediate_reads
 from rucket.wire.app import make_app
+from rucket.wire.http.timestamps import format_http_date
 from rucket.wire.s3.request_audit import RequestAudit
 from rucket.wire.s3.response_cache import ResponseCache
-from tests.unit.fakes import SETTINGS
+from tests.unit.fakes import ALICE, SETTINGS
 from tests.unit.wire.twin_gateways import Read, Twins
 
 READ = Read("/bucket/key")
@@ -146,6 +150,37 @@ async def test_a_request_to_close_the_connection_is_left_to_the_application():
         await twins.cache(READ)
 
         assert await _ways(twins, replace(READ, headers={"connection": "close"})) == ["application"]
+
+
+async def test_a_cold_index_leaves_uncached_reads_to_the_application(monkeypatch):
+    offloading = SimpleNamespace(is_needed=lambda: False, read=lambda _: None)
+    async with Twins(offloading_index=offloading) as twins:
+        await _fill(twins)
+        await twins.cache(READ)
+        offloading.is_needed = lambda: True
+        assert await _ways(twins, READ) == ["cache"]
+
+        await twins.write("PUT", "/bucket/key", b"second")
+        assert await _ways(twins, READ) == ["application"]
+
+        attempts = []
+        monkeypatch.setattr(immediate_reads, "authenticate", lambda *_: attempts.append(1))
+        assert await _ways(twins, READ) == ["application"]
+        assert not attempts
+
+
+async def test_version_2_signatures_of_different_seconds_share_a_cached_response():
+    def signed(date):
+        text = f"GET\n\n\n{date}\n{READ.target}".encode()
+        signature = base64.b64encode(hmac.digest(ALICE.secret_access_key.encode(), text, "sha1"))
+        authorization = f"AWS {ALICE.access_key_id}:{signature.decode()}"
+        return Read(READ.target, None, headers={"date": date, "authorization": authorization})
+
+    async with Twins() as twins:
+        await _fill(twins)
+        await twins.cache(signed(format_http_date(twins.clock.now_ms)))
+
+        assert await _ways(twins, signed(format_http_date(twins.clock.now_ms + 1000))) == ["cache"]
 
 
 async def test_reads_of_large_objects_are_rarely_attempted():

@@ -161,13 +161,14 @@ class Gateway:
 class Twins:
     """The two gateways. Writes use the gateway without caches."""
 
-    def __init__(self, settings=SETTINGS):
+    def __init__(self, settings=SETTINGS, offloading_index=None):
         node, self.row_versions = Node(settings), RowVersions(bytearray(SIZE_BYTES))
         self.clock = node.clock
         self.index = ChangeTrackingIndex(node.index, self.row_versions)
         self.context = replace(node.gateway, commits=FakeCommits(self.index, self.clock))
         self.plain = Gateway(self.context, is_immediate=False)
         cached = replace(self.context, index=CachingIndexReader(node.index, self.row_versions))
+        cached = replace(cached, offloading_index=offloading_index)
         self.caching = Gateway(cached, is_immediate=True)
 
     async def __aenter__(self):

@@ -100,6 +100,16 @@ class FrameWriter:
                 self._lanes[lane] = messages
         return buffers
 
+    def take_message(self) -> list[bytes | memoryview]:
+        """Dequeues the next message without framing it. Do not mix this method with `take`."""
+        lane = next(iter(self._lanes))
+        messages = self._lanes.pop(lane)
+        message = messages.popleft()
+        if messages:
+            self._lanes[lane] = messages
+        self.queued_bytes -= message.size_bytes
+        return list(message.parts)
+
     def _append_frame(
         self, lane: int, message: _Outgoing, buffers: list[bytes | memoryview]
     ) -> None:

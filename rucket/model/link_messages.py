@@ -1,7 +1,8 @@
 """The messages of the blob link, a persistent connection between two nodes. Performs no I/O.
 
 A client opens the link by upgrading ``GET /copies/link`` to `PROTOCOL`. Both sides then exchange
-messages in frames (`rucket.model.link_frames`).
+messages in frames (`rucket.model.link_frames`). A bulk connection carries the same messages without
+frames (`rucket.model.bulk_handshake`).
 
 ::
 
@@ -165,7 +166,7 @@ def encode_header(header: ClientMessage | ServerMessage) -> bytes:
 
 
 def decode_message(
-    decoder: msgspec.msgpack.Decoder[T], message: bytes | bytearray
+    decoder: msgspec.msgpack.Decoder[T], message: bytes | bytearray | memoryview
 ) -> tuple[T, memoryview]:
     """Returns the header and the body of a message.
 

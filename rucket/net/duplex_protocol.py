@@ -32,6 +32,13 @@ than sending a separate TLS record for each frame header.
 _per_thread = threading.local()
 
 
+def limit_send_delay(sock: socket.socket) -> None:
+    """Sends small messages immediately, and limits the data that can be queued ahead of them."""
+    with suppress(OSError, AttributeError):  # the connection may already be closed
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+
+
 class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
     """Takes over an open transport and passes its events to `handler`.
 
@@ -53,10 +60,7 @@ class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
         if not hasattr(_per_thread, "buffer"):
             _per_thread.buffer = memoryview(bytearray(_READ_BYTES))
         self._buffer: memoryview = _per_thread.buffer
-        with suppress(OSError, AttributeError):  # the connection may already be closed
-            sock = transport.get_extra_info("socket")
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+        limit_send_delay(transport.get_extra_info("socket"))
         transport.set_protocol(self)
         handler.opened(self)
 

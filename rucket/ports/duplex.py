@@ -19,6 +19,13 @@ The message has a ``protocol`` name and a ``handler``, which is a `ServingHandle
 does not return until the connection has closed.
 """
 
+UPGRADE_TO_BULK: Final = "http.upgrade_to_bulk"
+"""Like `UPGRADE`, but switches to a bulk connection (`rucket.model.bulk_handshake`).
+
+The message has the client's ``offer``, the server's ``trusted_network``, and a ``handler``, which
+is both a `ServingHandler` and a `BulkHandler`.
+"""
+
 
 class Duplex(Protocol):
     """An open, authenticated connection."""
@@ -62,6 +69,25 @@ class DuplexHandler(Protocol):
 
     def closed(self) -> None:
         """Handles the end of the connection. This is the last event."""
+        ...
+
+
+class BulkHandler(DuplexHandler, Protocol):
+    """A handler that also supports a bulk connection, which transfers whole messages."""
+
+    def opened_bulk(self, stream: Duplex) -> None:
+        """Replaces `opened`.
+
+        Each write to the stream must be one message, whose first buffer is the header. Write only
+        while the stream is writable.
+        """
+        ...
+
+    def received_messages(self, messages: Sequence[memoryview]) -> None:
+        """Replaces `received`. The handler may keep the messages.
+
+        The sequence is empty if only a part of a message has arrived.
+        """
         ...
 
 

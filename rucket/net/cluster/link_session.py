@@ -21,7 +21,7 @@ from rucket.model.link_messages import (
     encode_header,
 )
 from rucket.model.replica_messages import MalformedMessageError
-from rucket.ports.duplex import DuplexHandler
+from rucket.ports.duplex import BulkHandler
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -71,7 +71,7 @@ class Call:
         self.on_done(None, memoryview(b""))
 
 
-class LinkSession(DuplexHandler):
+class LinkSession(BulkHandler):
     """Sends requests on a connection and matches each reply to its request.
 
     Requests may be sent while the connection is still being opened.
@@ -92,7 +92,7 @@ class LinkSession(DuplexHandler):
         self._reader = FrameReader()
         self._writer = FrameWriter()
         self._calls: dict[int, Call] = {}
-        self._is_draining = False
+        self._is_draining = self._is_bulk = False
         self._received_s = self._sent_s = clock.monotonic_s()
 
     @property
@@ -162,12 +162,24 @@ class LinkSession(DuplexHandler):
         self.writable()
 
     @override
+    def opened_bulk(self, stream: Duplex) -> None:
+        self._is_bulk = True
+        self.opened(stream)
+
+    @override
     def received(self, data: memoryview) -> None:
+        self._receive(lambda: self._reader.feed(data))
+
+    @override
+    def received_messages(self, messages: Sequence[memoryview]) -> None:
+        self._receive(lambda: messages)
+
+    def _receive(self, read_messages: Callable[[], Sequence[Buffer]]) -> None:
         if self.is_closed:
             return
         self._received_s = self._clock.monotonic_s()
         try:
-            for message in self._reader.feed(data):
+            for message in read_messages():
                 self._handle(*decode_message(FROM_SERVER, message))
         except MalformedMessageError as error:
             _logger.warning("closing a blob transfer connection after a protocol error: %s", error)
@@ -188,7 +200,7 @@ class LinkSession(DuplexHandler):
     def writable(self) -> None:
         stream = self._stream
         while stream is not None and self._writer.queued_bytes and stream.is_writable:
-            stream.write(self._writer.take())
+            stream.write(self._writer.take_message() if self._is_bulk else self._writer.take())
 
     @override
     def closed(self) -> None:

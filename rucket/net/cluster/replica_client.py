@@ -2,7 +2,8 @@
 
 ::
 
-    writes, reads       use the blob link (`link_client`) from cluster version 5 on.
+    writes, reads       use the blob link (`link_client`) from cluster version 5 on. Uploads, large
+                        reads and streamed reads have their own bulk connections (`bulk_dialer`).
                         Before that, they are HTTPS requests on up to `THREAD_COUNT` threads each.
     queries             run in the caller's thread on a pooled HTTPS connection, within
                         `RESPONSE_TIMEOUT_S`
@@ -37,6 +38,8 @@ from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
 from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
 from rucket.model.holding_messages import decode_held
+from rucket.model.link_frames import Lane
+from rucket.model.link_messages import lane_of_read
 from rucket.model.node_space import AMPLE_BYTES
 from rucket.model.records import UNDECODABLE
 from rucket.model.replica_messages import (
@@ -53,6 +56,7 @@ from rucket.model.replica_messages import (
     MalformedMessageError,
     decode_sizes,
 )
+from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.link_dialer import MainLoop, TlsDialer
 from rucket.net.cluster.peer_watch import PeerMonitor
@@ -126,6 +130,7 @@ class ReplicaClient(BlobPeer):
             the peer should keep the fragment open for further reads.
         estimate_space: derives the free space from the disk usage of a peer that runs an earlier
             release. By default, such a peer is assumed to have free space.
+        trusted_network: see `BulkOffer`.
     """
 
     def __init__(
@@ -136,6 +141,7 @@ class ReplicaClient(BlobPeer):
         watch: PeerMonitor | None = None,
         is_fragment_run: Callable[[BlobId, int], bool] = lambda *_: False,
         estimate_space: Callable[[DiskUsage], int] | None = None,
+        trusted_network: bytes = b"",
     ) -> None:
         self.name = name
         self.space_bytes = AMPLE_BYTES
@@ -164,12 +170,18 @@ class ReplicaClient(BlobPeer):
         self._owns_watch = watch is None
         self._watch = watch or PeerMonitor()
         self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
-        self._stream_link = PeerLink(self, TlsDialer(MainLoop(), client), clock)
+        self._bulk_link, self._stream_link = (
+            PeerLink(self, BulkDialer(loop, client, trusted_network), clock)
+            for loop in (self._watch.loop, MainLoop())
+        )
+        self._links = self._link, self._bulk_link, self._stream_link
         self._watch.add(self)
 
     def close(self) -> None:
         """Waits a bounded time for requests in progress, then closes all connections."""
-        self._link.close(SYNC_TIMEOUT_S)
+        deadline_s = self._clock.monotonic_s() + SYNC_TIMEOUT_S
+        for link in (self._link, self._bulk_link):
+            link.close(max(0.0, deadline_s - self._clock.monotonic_s()))
         self._stream_link.close(0.0)
         self._threads.close()
         self._readers.close()
@@ -191,7 +203,7 @@ class ReplicaClient(BlobPeer):
     @property
     @override
     def backlog_s(self) -> float:
-        return self._link.backlog_s
+        return max(self._link.backlog_s, self._bulk_link.backlog_s)
 
     @property
     @override
@@ -214,8 +226,8 @@ class ReplicaClient(BlobPeer):
         """See `WatchedPeer.check`."""
         now_s = self._clock.monotonic_s()
         self._reported = reported
-        self._link.check()
-        self._stream_link.check()
+        for link in self._links:
+            link.check()
         self._client.close(IDLE_S_MAX)
         with suppress(RuntimeError):  # this client is being closed
             if self._needs_probe(now_s):
@@ -236,7 +248,7 @@ class ReplicaClient(BlobPeer):
             return self._was_needed or not is_reported_down
         with self.changed:
             since_s = min(self._busy.values(), default=now_s)
-        stalled_s = max(now_s - since_s, self._link.stalled_s, self._stream_link.stalled_s)
+        stalled_s = max(now_s - since_s, *(link.stalled_s for link in self._links))
         return is_reported_down or stalled_s > WAIT_S_MAX
 
     def _send_heartbeat(self) -> None:
@@ -282,8 +294,8 @@ class ReplicaClient(BlobPeer):
             self.changed.notify_all()
         for connection in busy:
             connection.interrupt()
-        self._link.reset()
-        self._stream_link.reset()
+        for link in self._links:
+            link.reset()
         self._client.close()
         self._detector.mark_failed()
         if not was_unreachable:
@@ -369,7 +381,8 @@ class ReplicaClient(BlobPeer):
         if not self._watch.uses_links:
             return self._read(span, blob_id, offset, size_bytes)
         with span:
-            found = self._link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
+            link = self._link_for_read(size_bytes)
+            found = link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
             return bytes(_require_full_range(self.name, size_bytes, found))
 
     @override
@@ -377,7 +390,8 @@ class ReplicaClient(BlobPeer):
         if self._watch.uses_links:
             try:
                 with self._begin_span("read replica") as span, suppress(FileNotFoundError):
-                    return self._link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
+                    link = self._link_for_read(size_bytes)
+                    return link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
             except DeviceUnavailableError:
                 raise
             except DeviceError:
@@ -386,6 +400,9 @@ class ReplicaClient(BlobPeer):
                 return None
         (found,) = self.sizes([blob_id])
         return None if found is None else BlobHead(found, b"")
+
+    def _link_for_read(self, size_bytes: int) -> PeerLink:
+        return self._bulk_link if lane_of_read(size_bytes) is Lane.BULK else self._link
 
     def _begin_span(self, name: str) -> Span:
         return begin_span(name, **{"rucket.node": self.name})
@@ -408,7 +425,8 @@ class ReplicaClient(BlobPeer):
         span = self._begin_span("read replica")
         if self._watch.uses_links:
             trace, is_run = _trace_of(span), self._is_fragment_run(blob_id, size_bytes)
-            found = self._link.read_view(blob_id, offset, size_bytes, trace, is_streamed=is_run)
+            link = self._link_for_read(size_bytes)
+            found = link.read_view(blob_id, offset, size_bytes, trace, is_streamed=is_run)
             found.add_done_callback(lambda future: span.end("failed" if future.exception() else ""))
             return _PendingRead(
                 lambda s: _require_full_range(self.name, size_bytes, found.result(s))
@@ -689,7 +707,7 @@ class ReplicaClient(BlobPeer):
         span = self._begin_span("send replica")
         if self._watch.uses_links:
             on_done = _with_span_end(span, on_done)
-            return self._link.send(blob_id, size_bytes, on_done, may_skip, _trace_of(span))
+            return self._bulk_link.send(blob_id, size_bytes, on_done, may_skip, _trace_of(span))
         return _Upload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
 
     def wait_for_space(self, should_stop: Callable[[], bool]) -> bool:

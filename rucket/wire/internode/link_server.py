@@ -1,4 +1,4 @@
-"""Serves the blob link (`rucket.model.link_messages`).
+"""Serves the blob link (`rucket.model.link_messages`) and bulk connections.
 
 `rucket.net.cluster.link_client` is the client.
 
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from rucket.model.bulk_handshake import BULK_PATH, decode_offer
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import OperatingError
 from rucket.model.link_frames import FrameReader, FrameWriter, Lane
@@ -40,7 +41,7 @@ from rucket.model.link_messages import (
 from rucket.model.names import BlobId
 from rucket.model.replica_messages import MalformedMessageError, decode_batch
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
-from rucket.ports.duplex import UPGRADE, ServingHandler
+from rucket.ports.duplex import UPGRADE, UPGRADE_TO_BULK, BulkHandler, ServingHandler
 from rucket.ports.spans import NO_SPAN
 from rucket.service.blocking_work import BlockingWork, clean_up
 from rucket.wire.internode.replica_server import BLOB_SIZE_BYTES_MAX
@@ -49,7 +50,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
 
     from rucket.model.link_messages import ClientMessage, ServerMessage
-    from rucket.ports.asgi import Application, Receive, Scope, Send
+    from rucket.ports.asgi import Application, Message, Receive, Scope, Send
     from rucket.ports.blob_streams import FragmentSource, StoredBytes
     from rucket.ports.blobs import BlobReader, BlobWriter
     from rucket.ports.disk import Buffer
@@ -77,6 +78,7 @@ before this timeout expires.
 """
 
 _PATH: Final = LINK_PATH.encode()
+_BULK_PATH: Final = BULK_PATH.encode()
 _UPGRADE_HEADER: Final = (b"upgrade", PROTOCOL.encode())
 _REASON_SIZE_BYTES_MAX: Final = 500
 
@@ -92,6 +94,7 @@ class LinkService:
         fragments: serves streamed reads. If None, they are served as ordinary reads.
         measure_space: returns the free space to report in heartbeats. This call blocks.
         memory_bytes_max: replaces `MEMORY_BYTES_MAX`.
+        trusted_network: see `BulkOffer`.
 
     Attributes:
         reserved_bytes: the memory that is reserved for the pending requests and the unsent
@@ -106,7 +109,9 @@ class LinkService:
         fragments: FragmentSource | None = None,
         measure_space: Callable[[], int] | None = None,
         memory_bytes_max: int | None = None,
+        trusted_network: bytes = b"",
     ) -> None:
+        self._trusted_network = trusted_network
         self.memory_bytes_max = memory_bytes_max or MEMORY_BYTES_MAX
         self._measure_space = measure_space
         self._is_measuring = False
@@ -142,13 +147,30 @@ class LinkService:
             is_link = scope["raw_path"] == _PATH and _UPGRADE_HEADER in scope["headers"]
             if is_link and not scope[IS_OVER_CONNECTION_LIMIT]:
                 await send({"type": UPGRADE, "protocol": PROTOCOL, "handler": ServedLink(self)})
+            elif (upgrade := self._upgrade_to_bulk(scope)) is not None:
+                await send(upgrade)
             else:
                 await application(scope, receive, send)
 
         return route
 
+    def _upgrade_to_bulk(self, scope: Scope) -> Message | None:
+        """Returns the message that accepts a request for a bulk connection, or None to decline."""
+        if scope["raw_path"] != _BULK_PATH or scope[IS_OVER_CONNECTION_LIMIT]:
+            return None
+        try:
+            offer = decode_offer(scope["headers"])
+        except MalformedMessageError:
+            return None
+        return {
+            "type": UPGRADE_TO_BULK,
+            "offer": offer,
+            "trusted_network": self._trusted_network,
+            "handler": ServedLink(self),
+        }
 
-class ServedLink(ServingHandler):
+
+class ServedLink(ServingHandler, BulkHandler):
     """The server's side of a link."""
 
     def __init__(self, service: LinkService) -> None:
@@ -161,7 +183,7 @@ class ServedLink(ServingHandler):
         self._uploads: dict[int, _Upload] = {}
         self._streamed_reads = {Lane.SMALL: deque[Read](), Lane.BULK: deque[Read]()}
         self._streamed_count = 0  # The number of streamed reads that have not started.
-        self._is_updating = False
+        self._is_updating = self._is_bulk = False
         self._reserved_bytes = self._unsent_bytes = 0
         self._task_count = 0
         self._is_stopping = self._is_closed = False
@@ -177,12 +199,23 @@ class ServedLink(ServingHandler):
         self._stream = stream
 
     @override
+    def opened_bulk(self, stream: Duplex) -> None:
+        self._stream, self._is_bulk = stream, True
+
+    @override
     def received(self, data: memoryview) -> None:
+        self._receive(lambda: self._reader.feed(data))
+
+    @override
+    def received_messages(self, messages: Sequence[memoryview]) -> None:
+        self._receive(lambda: messages)
+
+    def _receive(self, read_messages: Callable[[], Sequence[Buffer]]) -> None:
         if self._is_closed:
             return
         self._has_received = self._needs_keep_alive = True
         try:
-            for message in self._reader.feed(data):
+            for message in read_messages():
                 self._handle(*decode_message(FROM_CLIENT, message))
         except MalformedMessageError as error:
             _logger.warning("closing a blob transfer connection after a protocol error: %s", error)
@@ -234,7 +267,7 @@ class ServedLink(ServingHandler):
         stream = self._stream
         while (self._writer.queued_bytes or self._streamed_count) and stream.is_writable:
             if self._writer.queued_bytes:
-                stream.write(self._writer.take())
+                stream.write(self._writer.take_message() if self._is_bulk else self._writer.take())
             elif not self._start_streamed_read():
                 break
         self._service.reserved_bytes += self._writer.queued_bytes - self._unsent_bytes

@@ -1,0 +1,116 @@
+"""Opens bulk connections (`rucket.model.bulk_handshake`)."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from functools import partial
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+from typing_extensions import override
+
+from rucket.model.bulk_handshake import BULK_PATH, READY, BulkOffer, decode_offer
+from rucket.model.errors import DeviceError
+from rucket.model.replica_messages import MalformedMessageError
+from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
+from rucket.net.cluster.link_dialer import TlsDialer
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable
+    from concurrent.futures import Future
+
+    from rucket.net.cluster.link_dialer import LinkLoop, MainLoop
+    from rucket.net.http_client import HttpClient
+    from rucket.ports.duplex import BulkHandler, DuplexHandler
+
+_RESPONSE_SIZE_BYTES_MAX: Final = 8192
+_SWITCHING: Final = b"HTTP/1.1 %d " % HTTPStatus.SWITCHING_PROTOCOLS
+
+
+class Upgraded(NamedTuple):
+    """A socket that is ready for records, and the offers of both sides."""
+
+    sock: socket.socket
+    own: BulkOffer
+    other: BulkOffer
+
+
+class BulkDialer(TlsDialer):
+    """Opens a bulk connection, or an ordinary blob link if the peer does not offer one.
+
+    The handlers must be `BulkHandler`s.
+
+    Args:
+        trusted_network: see `BulkOffer`.
+    """
+
+    def __init__(
+        self, loop: LinkLoop | MainLoop, client: HttpClient, trusted_network: bytes = b""
+    ) -> None:
+        super().__init__(loop, client)
+        self._trusted_network = trusted_network
+
+    @override
+    async def _dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
+        try:
+            pending = self._threads.submit(partial(upgrade, self._client, self._trusted_network))
+            try:
+                upgraded = await asyncio.wrap_future(pending)
+            except asyncio.CancelledError:
+                pending.add_done_callback(_close_unused)
+                raise
+        except MalformedMessageError as error:
+            failed(DeviceError(f"unexpected response to the protocol upgrade: {error}"))
+        except (OSError, RuntimeError) as error:  # RuntimeError: no thread could be started
+            failed(error)
+        else:
+            if upgraded is None:
+                await super()._dial(handler, failed)
+            else:
+                BulkConnection(*upgraded, cast("BulkHandler", handler), is_client=True).start()
+
+
+def _close_unused(pending: Future[Upgraded | None]) -> None:
+    if not pending.cancelled() and pending.exception() is None and (unused := pending.result()):
+        unused.sock.close()
+
+
+def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
+    """Performs the client's handshake. Returns None if the peer declines. This call blocks.
+
+    Raises:
+        OSError: the connection has failed or timed out.
+        MalformedMessageError: the peer has violated the protocol.
+    """
+    assert client.tls is not None, "the secrets need TLS"
+    own = create_offer(trusted_network)
+    with client.open_socket() as sock:
+        sock.settimeout(client.timeout_s)
+        tls = client.tls.wrap_socket(sock, server_hostname=client.server_name)
+    with tls:
+        request = f"GET {BULK_PATH} HTTP/1.1\r\nhost: {client.host_header}\r\n"
+        tls.sendall(request.encode() + own.encode())
+        head, _, rest = _read_response(tls).partition(b"\r\n\r\n")
+        if not head.startswith(_SWITCHING):
+            return None
+        lines = (line.partition(b": ") for line in head.split(b"\r\n")[1:])
+        other = decode_offer((name, value) for name, _, value in lines)
+        if rest or tls.recv(1):
+            raise MalformedMessageError("the node did not end the TLS session")
+        tls.unwrap()
+        if tls.recv(len(READY)) != READY:
+            raise ConnectionResetError("the node closed the connection")
+        return Upgraded(socket.socket(fileno=tls.detach()), own, other)
+
+
+def _read_response(tls: ssl.SSLSocket) -> bytes:
+    response = b""
+    while b"\r\n\r\n" not in response:
+        if len(response) >= _RESPONSE_SIZE_BYTES_MAX:
+            raise MalformedMessageError("the response headers are too large")
+        if not (data := tls.recv(_RESPONSE_SIZE_BYTES_MAX)):
+            raise ConnectionResetError("the node closed the connection")
+        response += data
+    return response

@@ -129,6 +129,12 @@ class ClusterSettings(Section):
         fragments_from_bytes: minimum size of objects and parts that are erasure-coded.
         local_reads: serve a GET or HEAD with ``x-rucket-consistency: local`` from this node's
             metadata, which works even without a quorum. Objects and permissions may be stale.
+        encrypt_bulk_data: encrypt the replicas and fragments that travel on bulk connections. Set
+            it to ``false`` only on a trusted network, because anyone on the path can then read and
+            alter object data. Data is unencrypted only if both nodes have this value and the same
+            region in `location`. Nodes still authenticate each other, and replication between
+            regions is always encrypted. For one machine with parity, the default is ``false``
+            unless ``machine.peer_bind`` names an address other than loopback.
     """
 
     node_id: Annotated[str, AfterValidator(_name)] = ""
@@ -155,6 +161,7 @@ class ClusterSettings(Section):
     fragments_per: FragmentsPer = FragmentsPer.AUTO
     fragments_from_bytes: int = Field(default=1024 * 1024, ge=64 * 1024, le=1 << 40)
     local_reads: bool = False
+    encrypt_bulk_data: bool = True
 
     @field_validator("levels")
     @classmethod
@@ -242,6 +249,12 @@ class ClusterSettings(Section):
     def is_enabled(self) -> bool:
         """Whether this server is a node of a cluster."""
         return bool(self.peers or self.discover)
+
+    @property
+    def trusted_network(self) -> bytes:
+        """See `rucket.model.bulk_handshake.BulkOffer`."""
+        region = parse_location(self.location).get("region", "")
+        return b"" if self.encrypt_bulk_data else f"region={region}".encode()
 
     @property
     def dns_server_address(self) -> BindAddress | None:

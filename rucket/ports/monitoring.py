@@ -170,6 +170,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         root_key_checksum: identifies the node's root key. Empty for an earlier release.
         disks: the disks of the devices that respond. Empty for an earlier release.
         gaps: see `rucket.ports.cluster.NodeReport`.
+        encrypts_bulk_data: the node's setting ``cluster.encrypt_bulk_data``.
     """
 
     version: str = ""
@@ -189,6 +190,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     root_key_checksum: bytes = b""
     disks: tuple[DiskView, ...] = ()
     gaps: RepairGaps | None = None
+    encrypts_bulk_data: bool = True
 
 
 class Monitoring(Protocol):

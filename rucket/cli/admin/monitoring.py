@@ -45,6 +45,7 @@ def status(
             "problems": str(sum(each["is_confirmed"] for each in overview["problems"])),
             "lag": ", ".join(lags),
             "usable": _describe_usable(overview.get("usable")),
+            "unencrypted": _describe_unencrypted(overview["nodes"]),
             **tolerance_fields(overview.get("tolerance")),
         }
     )
@@ -60,6 +61,11 @@ def status(
     }
     typer.echo()
     print_table(overview["nodes"], columns)
+
+
+def _describe_unencrypted(nodes: list[dict[str, Any]]) -> str:
+    names = [node["name"] for node in nodes if node.get("encrypts_bulk_data") is False]
+    return f"bulk data is permitted by {', '.join(names)}" if names else ""
 
 
 def _describe_usable(usable: dict[str, Any] | None) -> str:

@@ -69,6 +69,7 @@ class Monitor:
         sources: the node's metrics, excluding device metrics.
         is_current: returns whether the index has caught up with the cluster.
         find_disks: groups devices by their disks. This call blocks.
+        encrypts_bulk_data: see `NodeStatus`.
     """
 
     def __init__(
@@ -80,7 +81,10 @@ class Monitor:
         scrub_cycle_s: float,
         is_current: Callable[[], bool],
         find_disks: Callable[[Sequence[DeviceView]], tuple[DiskView, ...]] = lambda _: (),
+        *,
+        encrypts_bulk_data: bool = True,
     ) -> None:
+        self._encrypts_bulk_data = encrypts_bulk_data
         self._find_disks = find_disks
         self._context = context
         self._files = files
@@ -189,6 +193,7 @@ class Monitor:
                 for each in devices
             ),
             disks=self._find_disks(devices),
+            encrypts_bulk_data=self._encrypts_bulk_data,
             problems=self._watch.evaluate(readings, now_ms, self._database_error),
             requests_per_s=round(rate, 2),
             bucket_count=readings.total("rucket_buckets_total"),

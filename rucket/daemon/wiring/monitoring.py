@@ -98,4 +98,5 @@ def build_monitor(
         settings.storage.scrub.cycle_days * _SECONDS_PER_DAY,
         is_current if is_cluster else lambda: True,
         partial(disk_views, settings),
+        encrypts_bulk_data=settings.cluster.encrypt_bulk_data or not is_cluster,
     )

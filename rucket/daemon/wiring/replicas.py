@@ -183,7 +183,15 @@ def connect_cluster(
         client = HttpClient(
             url, RESPONSE_TIMEOUT_S, identity.client, server_name(node.name), clock, proxies=DIRECT
         )
-        return ReplicaClient(node.name, client, clock, watch, is_fragment_run, estimate_space_bytes)
+        return ReplicaClient(
+            node.name,
+            client,
+            clock,
+            watch,
+            is_fragment_run,
+            estimate_space_bytes,
+            settings.trusted_network,
+        )
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())
     cluster = ClusterParts(settings, identity, members, watch)
@@ -247,6 +255,7 @@ async def serve_replicas(
         fragments=OpenFragments(local, tasks),
         measure_space=local.replica_space_bytes,
         memory_bytes_max=buffer_bytes(MEMORY_BYTES_MAX, settings.server.workers),
+        trusted_network=settings.cluster.trusted_network,
     )
     if tracing is not None:
         application = tracing.trace_nodes(application, _SPAN_NAME)

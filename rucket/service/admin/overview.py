@@ -64,6 +64,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
         maintenance_until_ms: The end of the current maintenance window, if there is one.
         repair: The remaining bytes and time, or None if the node knows of no missing blobs.
         is_rebuilding: Whether the node is degraded only because it lacks replicas or fragments.
+        encrypts_bulk_data: False if the node permits unencrypted bulk connections.
     """
 
     name: str
@@ -85,6 +86,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
     devices: tuple[DeviceView, ...] = ()
     repair: RepairForecast | None = None
     is_rebuilding: bool = False
+    encrypts_bulk_data: bool | None = None
 
 
 class Overview(msgspec.Struct, frozen=True):
@@ -251,6 +253,7 @@ def _node(
         devices=status.devices,
         repair=None if status.repair is None else forecast_repair(context, status.repair),
         is_rebuilding=reason == _REBUILDING,
+        encrypts_bulk_data=status.encrypts_bulk_data,
     )
 
 

@@ -77,8 +77,10 @@ class ServiceLoop:
     count on that.
     """
 
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
+    def __init__(
+        self, create_loop: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop
+    ) -> None:
+        self._loop = create_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)
         self._thread.start()
 
@@ -142,6 +144,7 @@ class Node:
         self.tls = contexts(root)
         self.port = 0
         self.has_link = True
+        self.trusted_network = b""
         self._server: UpgradableServer | None = None
         self._tasks: AsyncioTasks | None = None
 
@@ -156,7 +159,10 @@ class Node:
             self.own, self._tasks, lambda: self.watermark_hlc, log=self._read_log, groups=groups
         )
         links = self.links = LinkService(
-            self.own, self._tasks, measure_space=self.own.replica_space_bytes
+            self.own,
+            self._tasks,
+            measure_space=self.own.replica_space_bytes,
+            trusted_network=self.trusted_network,
         )
         self._server = UpgradableServer(
             links.wrap(application) if self.has_link else application,
@@ -192,11 +198,14 @@ def client_of(
     timeout_s: float = RESPONSE_TIMEOUT_S,
     *,
     has_link: bool = True,
+    trusted_network: bytes = b"",
 ) -> ReplicaClient:
     """A node on this machine, as another member has it."""
     clock = SystemClock()
     client = HttpClient(f"https://{HOST}:{port}", timeout_s, tls, server_name, clock)
-    made = ReplicaClient(name, client, clock, is_fragment_run=is_fragment_run)
+    made = ReplicaClient(
+        name, client, clock, is_fragment_run=is_fragment_run, trusted_network=trusted_network
+    )
     made._watch.uses_links = has_link
     return made
 

@@ -1,0 +1,33 @@
+"""The settings that a machine gives its nodes."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from rucket.cluster.machine_layout import layout_for
+from rucket.config.cluster import ClusterSettings
+from rucket.daemon.machine.node_settings import MachineCluster
+from rucket.model.bind_address import BindAddress
+
+
+@pytest.mark.parametrize(
+    ("host", "configured", "is_encrypted"),
+    [
+        ("127.0.0.1", {}, False),
+        ("127.0.0.1", {"encrypt_bulk_data": True}, True),
+        ("10.0.0.1", {}, True),
+        ("10.0.0.1", {"encrypt_bulk_data": False}, False),
+    ],
+)
+def test_bulk_data_is_unencrypted_by_default_only_on_loopback(
+    host: str, configured: dict, *, is_encrypted: bool
+) -> None:
+    names = list(layout_for(4).nodes)
+    peers = {name: BindAddress(host, 9010 + 2 * n) for n, name in enumerate(names)}
+    store = SimpleNamespace(disks=[None] * 4, secret="s" * 32)
+
+    cluster = MachineCluster.of(ClusterSettings(**configured), store, names[0], peers)
+
+    assert cluster.encrypt_bulk_data == is_encrypted

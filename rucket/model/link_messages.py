@@ -43,7 +43,9 @@ limit applies separately to the bytes that the client has requested in pending r
 CALL_COST_BYTES: Final = 4096
 """The per-request overhead charged to the flow control window, on top of the data size."""
 
-_SMALL_READ_BYTES_MAX: Final = 256 * 1024
+SMALL_TRANSFER_BYTES_MAX: Final = 256 * 1024
+"""Larger reads and batches use a bulk connection."""
+
 _HEADER_SIZE: Final = struct.Struct(">H")
 
 _Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0)]
@@ -187,4 +189,4 @@ def decode_message(
 
 def lane_of_read(size_bytes: int) -> Lane:
     """Chooses the lane in which to reply to a read request."""
-    return Lane.SMALL if size_bytes <= _SMALL_READ_BYTES_MAX else Lane.BULK
+    return Lane.SMALL if size_bytes <= SMALL_TRANSFER_BYTES_MAX else Lane.BULK

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 from functools import partial
 from http import HTTPStatus
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 
 _RESPONSE_SIZE_BYTES_MAX: Final = 8192
 _SWITCHING: Final = b"HTTP/1.1 %d " % HTTPStatus.SWITCHING_PROTOCOLS
+
+_logger = logging.getLogger(__name__)
 
 
 class Upgraded(NamedTuple):
@@ -78,7 +81,9 @@ def _close_unused(pending: Future[Upgraded | None]) -> None:
 
 
 def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
-    """Performs the client's handshake. Returns None if the peer declines. This call blocks.
+    """Performs the client's handshake. This call blocks.
+
+    Returns None if the peer declines, or if the connection fails after the peer has accepted.
 
     Raises:
         OSError: the connection has failed or timed out.
@@ -97,11 +102,21 @@ def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
             return None
         lines = (line.partition(b": ") for line in head.split(b"\r\n")[1:])
         other = decode_offer((name, value) for name, _, value in lines)
-        if rest or tls.recv(1):
-            raise MalformedMessageError("the node did not end the TLS session")
-        tls.unwrap()
-        if tls.recv(len(READY)) != READY:
-            raise ConnectionResetError("the node closed the connection")
+        try:
+            if rest or tls.recv(1):
+                raise MalformedMessageError("the node did not end the TLS session")
+            tls.unwrap()
+            is_ready = tls.recv(len(READY)) == READY
+        except OSError:
+            is_ready = False
+        if not is_ready:
+            # The peer has just responded, so it is not down. A firewall may permit only TLS.
+            _logger.warning(
+                "cannot switch to a bulk connection with %s, so this connection uses the slower "
+                "TLS link. If this repeats, check for a firewall that inspects TLS on that port",
+                client.host_header,
+            )
+            return None
         return Upgraded(socket.socket(fileno=tls.detach()), own, other)
 
 

@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF, HKDFExpand
 
 from rucket.model.bulk_handshake import BULK_PROTOCOL, SECRET_SIZE_BYTES
 from rucket.model.raw_buffers import uninitialized
-from rucket.model.replica_messages import READ_SIZE_BYTES_MAX, MalformedMessageError
+from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 SIZES: Final = struct.Struct(">HI")
 TAG_SIZE_BYTES: Final = 16
 HEADER_SIZE_BYTES_MAX: Final = 4096
-BODY_SIZE_BYTES_MAX: Final = READ_SIZE_BYTES_MAX
+BODY_SIZE_BYTES_MAX: Final = BATCH_SIZE_BYTES_MAX
 
 KEY_USAGE_BYTES_MAX: Final = 1 << 36
 """A key is replaced before it has sealed more than this. RFC 8446, section 5.5 allows 2^38.5."""

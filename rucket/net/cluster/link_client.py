@@ -89,14 +89,20 @@ class PeerState(Protocol):
 
 
 class PeerLink:
-    """The link to a peer. Thread-safe."""
+    """The link to a peer. Thread-safe.
 
-    def __init__(self, peer: PeerState, dialer: Dialer, clock: Clock) -> None:
+    Args:
+        sibling: another link to the same peer, whose flow control for writes this link shares.
+    """
+
+    def __init__(
+        self, peer: PeerState, dialer: Dialer, clock: Clock, sibling: PeerLink | None = None
+    ) -> None:
         self._peer = peer
         self._dialer = dialer
         self._clock = clock
-        self._numbers = itertools.count(1)
-        self._windows = _WriteWindows(peer, clock)
+        self._numbers: Iterator[int] = sibling._numbers if sibling else itertools.count(1)  # noqa: SLF001
+        self._windows: _WriteWindows = sibling._windows if sibling else _WriteWindows(peer, clock)  # noqa: SLF001
         self._is_closed = False
         # Only the dialer's thread modifies the remaining attributes.
         self._sessions: tuple[LinkSession, ...] = ()

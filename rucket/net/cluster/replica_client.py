@@ -2,8 +2,8 @@
 
 ::
 
-    writes, reads       use the blob link (`link_client`) from cluster version 5 on. Uploads, large
-                        reads and streamed reads have their own bulk connections (`bulk_dialer`).
+    writes, reads       use the blob link (`link_client`) from cluster version 5 on. Uploads,
+                        streamed reads and all large transfers use bulk connections (`bulk_dialer`).
                         Before that, they are HTTPS requests on up to `THREAD_COUNT` threads each.
     queries             run in the caller's thread on a pooled HTTPS connection, within
                         `RESPONSE_TIMEOUT_S`
@@ -38,8 +38,7 @@ from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
 from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
 from rucket.model.holding_messages import decode_held
-from rucket.model.link_frames import Lane
-from rucket.model.link_messages import lane_of_read
+from rucket.model.link_messages import SMALL_TRANSFER_BYTES_MAX
 from rucket.model.node_space import AMPLE_BYTES
 from rucket.model.records import UNDECODABLE
 from rucket.model.replica_messages import (
@@ -170,18 +169,16 @@ class ReplicaClient(BlobPeer):
         self._owns_watch = watch is None
         self._watch = watch or PeerMonitor()
         self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
-        self._bulk_link, self._stream_link = (
-            PeerLink(self, BulkDialer(loop, client, trusted_network), clock)
-            for loop in (self._watch.loop, MainLoop())
-        )
+        bulk_dialer = BulkDialer(self._watch.loop, client, trusted_network)
+        self._bulk_link = PeerLink(self, bulk_dialer, clock, sibling=self._link)
+        self._stream_link = PeerLink(self, BulkDialer(MainLoop(), client, trusted_network), clock)
         self._links = self._link, self._bulk_link, self._stream_link
         self._watch.add(self)
 
     def close(self) -> None:
         """Waits a bounded time for requests in progress, then closes all connections."""
-        deadline_s = self._clock.monotonic_s() + SYNC_TIMEOUT_S
-        for link in (self._link, self._bulk_link):
-            link.close(max(0.0, deadline_s - self._clock.monotonic_s()))
+        self._link.close(SYNC_TIMEOUT_S)  # This waits for the writes of the bulk link as well.
+        self._bulk_link.close(0.0)
         self._stream_link.close(0.0)
         self._threads.close()
         self._readers.close()
@@ -203,7 +200,7 @@ class ReplicaClient(BlobPeer):
     @property
     @override
     def backlog_s(self) -> float:
-        return max(self._link.backlog_s, self._bulk_link.backlog_s)
+        return self._link.backlog_s
 
     @property
     @override
@@ -381,7 +378,7 @@ class ReplicaClient(BlobPeer):
         if not self._watch.uses_links:
             return self._read(span, blob_id, offset, size_bytes)
         with span:
-            link = self._link_for_read(size_bytes)
+            link = self._link_for(size_bytes)
             found = link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
             return bytes(_require_full_range(self.name, size_bytes, found))
 
@@ -390,7 +387,7 @@ class ReplicaClient(BlobPeer):
         if self._watch.uses_links:
             try:
                 with self._begin_span("read replica") as span, suppress(FileNotFoundError):
-                    link = self._link_for_read(size_bytes)
+                    link = self._link_for(size_bytes)
                     return link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
             except DeviceUnavailableError:
                 raise
@@ -401,8 +398,8 @@ class ReplicaClient(BlobPeer):
         (found,) = self.sizes([blob_id])
         return None if found is None else BlobHead(found, b"")
 
-    def _link_for_read(self, size_bytes: int) -> PeerLink:
-        return self._bulk_link if lane_of_read(size_bytes) is Lane.BULK else self._link
+    def _link_for(self, size_bytes: int) -> PeerLink:
+        return self._bulk_link if size_bytes > SMALL_TRANSFER_BYTES_MAX else self._link
 
     def _begin_span(self, name: str) -> Span:
         return begin_span(name, **{"rucket.node": self.name})
@@ -425,7 +422,7 @@ class ReplicaClient(BlobPeer):
         span = self._begin_span("read replica")
         if self._watch.uses_links:
             trace, is_run = _trace_of(span), self._is_fragment_run(blob_id, size_bytes)
-            link = self._link_for_read(size_bytes)
+            link = self._link_for(size_bytes)
             found = link.read_view(blob_id, offset, size_bytes, trace, is_streamed=is_run)
             found.add_done_callback(lambda future: span.end("failed" if future.exception() else ""))
             return _PendingRead(
@@ -670,7 +667,7 @@ class ReplicaClient(BlobPeer):
         span = self._begin_span("send replicas")
         on_done = _with_span_end(span, on_done)
         if self._watch.uses_links:
-            self._link.send_batch(batch, on_done, may_skip, _trace_of(span))
+            self._link_for(len(batch)).send_batch(batch, on_done, may_skip, _trace_of(span))
             return
         if not self.wait_for_space(lambda: False):
             on_done(False)  # noqa: FBT003 - a port calls it

@@ -101,7 +101,7 @@ def test_writes_continue_past_a_peer_whose_disk_hangs(
             blob_ids = [made.blobs[0].store_all("STANDARD", [DATA[:MIB]])[0] for _ in range(4)]
 
             assert all(made.nodes[1].own.head_of(blob_id, 0) for blob_id in blob_ids)
-            assert MIB < made.clients[0][1]._bulk_link.queued_bytes < 2 * MIB
+            assert MIB < made.clients[0][1]._link.queued_bytes < 2 * MIB
         finally:
             recovered.set()
 

@@ -15,6 +15,8 @@ import pytest
 import uvloop
 
 from rucket.config.cluster import ClusterSettings
+from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
+from rucket.net.cluster.bulk_connection import BulkConnection
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.wire.internode import link_server
@@ -173,6 +175,33 @@ def test_a_peer_without_bulk_connections_gets_an_ordinary_link(
         assert not _uses_bulk(client)
         assert relay.count(DATA[1000:1032]) == 0
     assert "node one" not in caplog.text
+
+
+def test_the_largest_batch_uses_a_bulk_connection(node: Node) -> None:
+    node.start()
+    ended = SimpleQueue[bool]()
+    overhead_bytes = len(encode_batch([(BLOB_ID, b"")]))
+    data = (DATA * 6)[: BATCH_SIZE_BYTES_MAX - overhead_bytes]
+
+    with _client(node, node.port) as client:
+        client.send_batch(encode_batch([(BLOB_ID, data)]), ended.put)
+
+        assert ended.get(timeout=WAIT_S_MAX)
+        assert _uses_bulk(client)
+        assert client.read(BLOB_ID, len(data) - MIB, MIB) == data[-MIB:]
+
+
+def test_a_failure_after_the_upgrade_falls_back_to_the_link(
+    node: Node, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(BulkConnection, "start", BulkConnection.abort)
+    node.start()
+
+    with _client(node, node.port) as client:
+        assert _upload(client)
+
+        assert not _uses_bulk(client)
+    assert "cannot switch to a bulk connection" in caplog.text
 
 
 def test_a_client_without_a_node_certificate_gets_no_bulk_connection(

@@ -52,7 +52,7 @@ def test_messages_survive_any_segmentation(*, is_encrypted: bool, step_bytes: in
     rng = random.Random(step_bytes)
     sizes = [0, 1, 15, 16, 17, 0, 0, 300]
     if step_bytes > 100:
-        sizes += [16_384, 16_300, 5, bulk_records.BODY_SIZE_BYTES_MAX, 0, *[900] * 50, 70_001]
+        sizes += [16_384, 16_300, 5, 1 << 20, 0, *[900] * 50, 70_001]
     messages = [(rng.randbytes(rng.randint(1, 200)), rng.randbytes(size)) for size in sizes]
     writer, reader = _pair(is_encrypted=is_encrypted)
 

@@ -136,13 +136,14 @@ class Reply(_Header, frozen=True, tag=6):
     The response to a read includes the size of the blob and the CRC32C of the returned data.
 
     Attributes:
+        crc: None on an encrypted bulk connection, whose authentication tag covers the same bytes.
         piece: see `StoredBytes.piece`.
     """
 
     call: int
     status: Status = Status.OK
     size_bytes: _Count = 0
-    crc: int = 0
+    crc: int | None = 0
     piece: tuple[_Count, _Count] | None = None
 
 

@@ -75,11 +75,14 @@ class DuplexHandler(Protocol):
 class BulkHandler(DuplexHandler, Protocol):
     """A handler that also supports a bulk connection, which transfers whole messages."""
 
-    def opened_bulk(self, stream: Duplex) -> None:
+    def opened_bulk(self, stream: Duplex, *, is_encrypted: bool) -> None:
         """Replaces `opened`.
 
         Each write to the stream must be one message, whose first buffer is the header. Write only
         while the stream is writable.
+
+        Args:
+            is_encrypted: whether bodies are encrypted and authenticated, as headers always are.
         """
         ...
 

@@ -60,11 +60,9 @@ class BulkConnection(Duplex):
         is_client: bool,
     ) -> None:
         client, server = (own, other) if is_client else (other, own)
+        is_encrypted = own.needs_encryption(other)
         self._writer, self._reader = create_record_layer(
-            client.secret,
-            server.secret,
-            is_client=is_client,
-            is_encrypted=own.needs_encryption(other),
+            client.secret, server.secret, is_client=is_client, is_encrypted=is_encrypted
         )
         self._loop = asyncio.get_running_loop()
         self._socket, self._descriptor = sock, sock.fileno()
@@ -77,7 +75,7 @@ class BulkConnection(Duplex):
         self._linger: asyncio.TimerHandle | None = None
         sock.settimeout(0)
         limit_send_delay(sock)
-        handler.opened_bulk(self)
+        handler.opened_bulk(self, is_encrypted=is_encrypted)
 
     def start(self) -> None:
         """Starts using the socket. Call this once, after TLS has released it."""

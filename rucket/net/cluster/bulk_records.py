@@ -174,7 +174,8 @@ class RecordReader:
         """Returns the number of bytes consumed, which is 0 if the header is incomplete."""
         if len(staged) < SIZES.size:
             return 0
-        header_bytes, body_bytes = SIZES.unpack_from(staged)
+        sizes: tuple[int, ...] = SIZES.unpack_from(staged)
+        header_bytes, body_bytes = sizes
         if header_bytes > HEADER_SIZE_BYTES_MAX or body_bytes > BODY_SIZE_BYTES_MAX:
             raise MalformedMessageError(
                 f"a record has an invalid header size ({header_bytes} bytes) or body size "

@@ -300,7 +300,7 @@ class PeerLink:
         if reply.status is not Status.OK:
             return self._peer_error(body)
         expected_bytes = max(0, min(request.size_bytes, reply.size_bytes - request.offset))
-        if len(body) != expected_bytes or reply.crc != crc32c(body):
+        if len(body) != expected_bytes or (reply.crc is not None and reply.crc != crc32c(body)):
             return DeviceError(f"a blob from node {self._peer.name} was corrupted in transit")
         return StoredBytes(reply.size_bytes, body, reply.piece)
 

@@ -162,7 +162,7 @@ class LinkSession(BulkHandler):
         self.writable()
 
     @override
-    def opened_bulk(self, stream: Duplex) -> None:
+    def opened_bulk(self, stream: Duplex, *, is_encrypted: bool) -> None:
         self._is_bulk = True
         self.opened(stream)
 

@@ -184,6 +184,7 @@ class ServedLink(ServingHandler, BulkHandler):
         self._streamed_reads = {Lane.SMALL: deque[Read](), Lane.BULK: deque[Read]()}
         self._streamed_count = 0  # The number of streamed reads that have not started.
         self._is_updating = self._is_bulk = False
+        self._needs_crc = True
         self._reserved_bytes = self._unsent_bytes = 0
         self._task_count = 0
         self._is_stopping = self._is_closed = False
@@ -199,8 +200,8 @@ class ServedLink(ServingHandler, BulkHandler):
         self._stream = stream
 
     @override
-    def opened_bulk(self, stream: Duplex) -> None:
-        self._stream, self._is_bulk = stream, True
+    def opened_bulk(self, stream: Duplex, *, is_encrypted: bool) -> None:
+        self._stream, self._is_bulk, self._needs_crc = stream, True, not is_encrypted
 
     @override
     def received(self, data: memoryview) -> None:
@@ -450,7 +451,8 @@ class ServedLink(ServingHandler, BulkHandler):
         piece: tuple[int, int] | None = None,
     ) -> None:
         self._release(request.size_bytes)
-        reply = Reply(request.call, Status.OK, blob_size_bytes, crc32c(data), piece)
+        crc = crc32c(data) if self._needs_crc else None
+        reply = Reply(request.call, Status.OK, blob_size_bytes, crc, piece)
         self._send(reply, data, lane_of_read(request.size_bytes))
 
     # --- writes

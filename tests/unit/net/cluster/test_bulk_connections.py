@@ -15,6 +15,7 @@ import pytest
 import uvloop
 
 from rucket.config.cluster import ClusterSettings
+from rucket.model.errors import DeviceError
 from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
 from rucket.net.cluster.bulk_connection import BulkConnection
 from rucket.runtime.system import SystemRandom
@@ -242,6 +243,17 @@ def test_a_read_that_is_damaged_in_transit_is_repeated(
         assert client.read(BLOB_ID, 0, MIB) == DATA[:MIB]
 
     assert "a record failed authentication" in caplog.text
+
+
+def test_an_unencrypted_read_that_is_damaged_in_transit_fails(node: Node) -> None:
+    node.own.store_replicas([(BLOB_ID, DATA)])
+    node.trusted_network = TRUSTED
+    node.start()
+
+    with closing(Relay(node.port)) as relay, _client(node, relay.port, TRUSTED) as client:
+        relay.damages_next = True
+        with pytest.raises(DeviceError, match="corrupted in transit"):
+            client.read(BLOB_ID, 0, MIB)
 
 
 def test_concurrent_reads_may_exceed_the_socket_buffers_and_the_window(node: Node) -> None:

@@ -144,6 +144,10 @@ class BulkConnection(Duplex):
         self._is_reading = should_read
 
     def _on_readable(self) -> None:
+        # After a reset, uvloop calls the reader only once, and unread data would hide the error.
+        if self._is_reading and self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.abort()
+            return
         try:
             for _ in range(_READS_PER_EVENT_MAX):
                 if not (self._is_reading and self._read()):

@@ -106,18 +106,22 @@ def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
             if rest or tls.recv(1):
                 raise MalformedMessageError("the node did not end the TLS session")
             tls.unwrap()
-            is_ready = tls.recv(len(READY)) == READY
-        except OSError:
-            is_ready = False
-        if not is_ready:
-            # The peer has just responded, so it is not down. A firewall may permit only TLS.
+            _await_ready(tls)
+        except OSError as error:
+            # A firewall may permit only TLS. If the peer is down instead, the next dial fails.
             _logger.warning(
-                "cannot switch to a bulk connection with %s, so this connection uses the slower "
-                "TLS link. If this repeats, check for a firewall that inspects TLS on that port",
+                "cannot switch to a bulk connection with %s: %s. Trying the slower TLS link "
+                "instead. If this repeats, check for a firewall that inspects TLS on that port",
                 client.host_header,
+                error,
             )
             return None
         return Upgraded(socket.socket(fileno=tls.detach()), own, other)
+
+
+def _await_ready(sock: socket.socket) -> None:
+    if sock.recv(len(READY)) != READY:
+        raise ConnectionResetError("the node closed the connection")
 
 
 def _read_response(tls: ssl.SSLSocket) -> bytes:

@@ -14,6 +14,7 @@ The threat model is in docs/internals/decisions/0019-bulk-connections.md.
 from __future__ import annotations
 
 import struct
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from cryptography.exceptions import InvalidTag
@@ -64,6 +65,19 @@ def create_record_layer(
         RecordWriter(keys_of(own), is_encrypted=is_encrypted),
         RecordReader(keys_of(other), is_encrypted=is_encrypted),
     )
+
+
+@cache
+def _can_decrypt_in_place() -> bool:
+    """Tests a feature that OpenSSL has, but that `cryptography` does not document."""
+    cipher, nonce = AESGCM(bytes(_KEY_SIZE_BYTES)), bytes(_NONCE_SIZE_BYTES)
+    data = bytes(range(251)) * 20
+    sealed = memoryview(bytearray(cipher.encrypt(nonce, data, None)))
+    try:
+        cipher.decrypt_into(nonce, sealed, None, sealed[: len(data)])
+    except (BufferError, InvalidTag, TypeError, ValueError):
+        return False
+    return sealed[: len(data)] == data
 
 
 class _Keys:
@@ -201,5 +215,8 @@ class RecordReader:
         if not (self._is_encrypted and body_bytes):
             return message
         sealed, nonce = message[header_bytes:], self._keys.next_nonce(body_bytes)
-        self._keys.cipher.decrypt_into(nonce, sealed, self._sizes, sealed[:body_bytes])
+        if _can_decrypt_in_place():
+            self._keys.cipher.decrypt_into(nonce, sealed, self._sizes, sealed[:body_bytes])
+        else:
+            sealed[:body_bytes] = self._keys.cipher.decrypt(nonce, sealed, self._sizes)
         return message[:-TAG_SIZE_BYTES]

@@ -6,9 +6,11 @@ import asyncio
 import random
 import socket
 import ssl
+import struct
 import threading
 from contextlib import closing, suppress
 from queue import SimpleQueue
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -17,7 +19,7 @@ import uvloop
 from rucket.config.cluster import ClusterSettings
 from rucket.model.errors import DeviceError
 from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
-from rucket.net.cluster.bulk_connection import BulkConnection
+from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.wire.internode import link_server
@@ -254,6 +256,29 @@ def test_an_unencrypted_read_that_is_damaged_in_transit_fails(node: Node) -> Non
         relay.damages_next = True
         with pytest.raises(DeviceError, match="corrupted in transit"):
             client.read(BLOB_ID, 0, MIB)
+
+
+def test_a_reset_behind_unread_data_closes_the_connection() -> None:
+    async def receive(sock: socket.socket) -> None:
+        closed = asyncio.Event()
+        handler = SimpleNamespace(
+            opened_bulk=lambda *_, **__: None,
+            writable=lambda: None,
+            received_messages=lambda _: None,
+            closed=closed.set,
+        )
+        BulkConnection(sock, create_offer(b""), create_offer(b""), handler, is_client=True).start()
+        await asyncio.wait_for(closed.wait(), WAIT_S_MAX)
+
+    with (
+        socket.create_server((HOST, 0)) as listener,
+        socket.create_connection(listener.getsockname()) as sock,
+        closing(ServiceLoop(uvloop.new_event_loop)) as loop,
+    ):
+        with listener.accept()[0] as peer:
+            peer.sendall(b"\0")
+            peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        loop.run(receive(sock))
 
 
 def test_concurrent_reads_may_exceed_the_socket_buffers_and_the_window(node: Node) -> None:

@@ -61,6 +61,16 @@ def test_messages_survive_any_segmentation(*, is_encrypted: bool, step_bytes: in
     assert _feed(reader, stream, step_bytes) == [head + body for head, body in messages]
 
 
+def test_a_body_is_copied_if_it_cannot_be_decrypted_in_place(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    assert bulk_records._can_decrypt_in_place()
+    monkeypatch.setattr(bulk_records, "_can_decrypt_in_place", lambda: False)
+    writer, reader = _pair()
+
+    assert _feed(reader, _record(writer, b"head", b"body")) == [b"headbody"]
+
+
 def test_records_have_the_documented_format_across_a_key_update(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -8,7 +8,7 @@ A *sealed* field is AES-256-GCM ciphertext followed by its 16-byte tag. The two 
 and are the associated data of each sealed field. The body is sealed too, unless it is empty or the
 connection is unencrypted. Each direction has its own key, and its nonce counts the sealed fields.
 
-The threat model is in docs/internals/decisions/0019-bulk-connections.md.
+The threat model is in docs/internals/decisions/0020-bulk-connections.md.
 """
 
 from __future__ import annotations

@@ -315,7 +315,7 @@ class Connection(asyncio.BufferedProtocol):
     def check(self, now_s: float) -> None:
         """Checks the connection's timeouts and handles any that have expired."""
         if now_s >= self._deadline_s:
-            self._transport.abort() if self._is_closing else self._transport.close()
+            self._transport.abort() if self._is_closing else self._close_transport(now_s)
         if self._write_waiter is not None:
             unsent_bytes = self._transport.get_write_buffer_size()
             if unsent_bytes != self._unsent_bytes:
@@ -596,11 +596,17 @@ class Connection(asyncio.BufferedProtocol):
         self._body = _NO_BODY
         self._pending.clear()
         if self._is_at_eof or not self._transport.can_write_eof():
-            self._transport.close()
+            self._close_transport(self._loop.time())
             return
         self._transport.write_eof()
         self._deadline_s = self._loop.time() + LINGER_S
         self._set_reading(enabled=True)
+
+    def _close_transport(self, now_s: float) -> None:
+        """Closes the transport, which first waits without a limit for unsent data to be read."""
+        self._is_closing = True
+        self._deadline_s = now_s + self._owner.limits.send_timeout_s
+        self._transport.close()
 
     # --- waiting
 

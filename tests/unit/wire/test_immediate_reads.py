@@ -1,5 +1,6 @@
 """Immediate reads: what is cached, what is left to the application, and what bounds the cache."""
 
+import asyncio
 import base64
 import hmac
 import json
@@ -19,6 +20,7 @@ from rucket.wire.http.timestamps import format_http_date
 from rucket.wire.s3.request_audit import RequestAudit
 from rucket.wire.s3.response_cache import ResponseCache
 from tests.unit.fakes import ALICE, SETTINGS
+from tests.unit.net.http.serving import LIMITS
 from tests.unit.wire.twin_gateways import Read, Twins
 
 READ = Read("/bucket/key")
@@ -142,6 +144,22 @@ async def test_a_client_that_does_not_read_gets_no_immediate_response():
         gateway.feed(READ.encode(twins.clock.wall_ms()))
 
         assert not gateway.written
+
+
+@pytest.mark.parametrize("headers", [{}, {"connection": "close"}])
+async def test_a_connection_whose_last_response_is_never_read_is_aborted(headers):
+    async with Twins() as twins:
+        await _fill(twins)
+        gateway = twins.caching
+        await gateway.exchange(replace(READ, headers=headers))
+        await asyncio.sleep(0)  # The connection's task starts or ends.
+        now_s = asyncio.get_running_loop().time()
+
+        # This transport never finishes closing, like a transport with unsent data.
+        gateway.connection().check(now_s + LIMITS.head_timeout_s + 1)
+        gateway.connection().check(now_s + LIMITS.head_timeout_s + LIMITS.send_timeout_s + 2)
+
+        assert gateway.written.endswith(b"aborted")
 
 
 async def test_a_request_to_close_the_connection_is_left_to_the_application():

@@ -67,7 +67,10 @@ class _Transport(asyncio.Transport):
     def can_write_eof(self):
         return False
 
-    resume_reading = close = abort = pause_reading
+    def abort(self):
+        self._written += b"aborted"
+
+    resume_reading = close = pause_reading
 
 
 class _CountingIndex:

@@ -1,7 +1,7 @@
 """Benchmark large objects on six nodes with 4+2 erasure coding.
 
-The stores run twice. First, clients use plain HTTP, and only Rucket encrypts the traffic between
-its nodes. Then all traffic uses TLS.
+The stores run three times. First, clients use plain HTTP, and only Rucket encrypts the traffic
+between its nodes. Then all traffic uses TLS. Finally, neither store encrypts the object data.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from loadtests.bench.results import Result, table_of
 from loadtests.bench.runner import Rounds, run_rounds, select
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.minio import Minio
-from loadtests.bench.servers.rucket import Rucket
+from loadtests.bench.servers.rucket import UNENCRYPTED_BULK_DATA, Rucket
 from loadtests.bench.throughput import BASELINE, TIMES, throughput_result
 from loadtests.bench.units import MIB, parse_pattern
 from loadtests.bench.workloads import GetObjects, PutObjects, Workload
@@ -35,6 +35,8 @@ STORED_FACTOR = 1.5
 PUT_BYTES_PER_ROUND = 1024 * MIB
 LARGE_GETS = GetObjects(16 * MIB, connection_count=4, large_pool_bytes=224 * MIB)
 LARGE_PUTS = PutObjects(16 * MIB, connection_count=4)
+
+_TLS, _UNENCRYPTED = "TLS", "unencrypted"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -56,27 +58,39 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
     run_count = rounds.count * (1 + bool(options.minio) + bool(options.baseline))
     run_bytes = STORED_FACTOR * (stream.size_bytes + PUT_BYTES_PER_ROUND)
     require_free_space(folder, run_count * run_bytes, "--rounds")
-    samples = []
     with ExitStack() as stack:
-        stores = [stack.enter_context(each) for each in _stores(options, folder, tls=False)]
+        stores = [stack.enter_context(each) for each in _stores(options, folder)]
         idle = _idle_cores(stores, options.idle_seconds)
-        for workload in chosen:
-            warm_up_s = 0 if workload in streams else rounds.warm_up_s
-            samples += run_rounds(stores, [workload], replace(rounds, warm_up_s=warm_up_s))
+        samples = _run(stores, chosen, rounds)
     # SDKs do not sign bodies that they send over TLS.
     over_tls: list[Workload] = [LARGE_GETS, replace(LARGE_PUTS, signs_bodies=False)]
-    over_tls = [each for each in over_tls if any(each.name == other.name for other in chosen)]
-    if over_tls and not options.no_tls:
-        with ExitStack() as stack:
-            stores = [stack.enter_context(each) for each in _stores(options, folder, tls=True)]
-            found = run_rounds(stores, over_tls, rounds)
-        samples += [replace(each, workload=f"{each.workload}, TLS") for each in found]
+    variants: dict[str, list[Workload]] = {
+        _TLS: [] if options.no_tls else over_tls,
+        _UNENCRYPTED: [LARGE_GETS, TransferStream("GET", Stream(stream.size_bytes))],
+    }
+    for variant, candidates in variants.items():
+        if wanted := [each for each in candidates if any(each.name == it.name for it in chosen)]:
+            with ExitStack() as stack:
+                stores = [stack.enter_context(each) for each in _stores(options, folder, variant)]
+                found = _run(stores, wanted, rounds)
+            samples += [replace(each, workload=f"{each.workload}, {variant}") for each in found]
     return coded_result(samples, idle)
 
 
-def _stores(options: argparse.Namespace, folder: Path, *, tls: bool) -> Iterator[Deployment]:
-    log(f"starting {NODE_COUNT} nodes of each store" + (" with TLS" if tls else ""))
-    yield Rucket(folder, NODE_COUNT, tls=tls)
+def _run(
+    stores: Sequence[Deployment], workloads: Sequence[Workload], rounds: Rounds
+) -> list[Sample]:
+    samples = []
+    for workload in workloads:
+        warm_up_s = 0 if isinstance(workload, TransferStream) else rounds.warm_up_s
+        samples += run_rounds(stores, [workload], replace(rounds, warm_up_s=warm_up_s))
+    return samples
+
+
+def _stores(options: argparse.Namespace, folder: Path, variant: str = "") -> Iterator[Deployment]:
+    log(f"starting {NODE_COUNT} nodes of each store" + (f" ({variant})" if variant else ""))
+    tls, settings = variant == _TLS, UNENCRYPTED_BULK_DATA if variant == _UNENCRYPTED else None
+    yield Rucket(folder, NODE_COUNT, tls=tls, settings=settings)
     if options.baseline:
         yield Rucket(folder, NODE_COUNT, tls=tls, name=BASELINE, program=options.baseline)
     if options.minio:

@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from itertools import starmap
 from pathlib import Path
 
 from loadtests.bench.figures import summarize_samples
@@ -31,6 +32,7 @@ from rucket_platform.reports.content import Cell, Table, Text, Verdict
 
 ROUNDS = Rounds(3, 2.5, 1)
 SMALL_BYTES, MEDIUM_BYTES, LARGE_BYTES = KIB, 256 * KIB, 16 * MIB
+SIZES = {"small": SMALL_BYTES, "medium": MEDIUM_BYTES, "large": LARGE_BYTES}
 LARGE_CONNECTION_COUNT = 4
 HARD_DISK_RATIO_MIN = 0.8
 SPACE_RATIO_MAX = 1.05
@@ -79,11 +81,11 @@ class Row:
         ratio = self.ratio
         return ratio is not None and not (self.ratio_min or 0) <= ratio <= (self.ratio_max or ratio)
 
-    def cells(self) -> dict[str, Cell]:
-        """Return the row of the report."""
+    def cells(self, heading: str) -> dict[str, Cell]:
+        """Return the row of the report. `heading` names the first column."""
         target = f"≥ {self.ratio_min:g}" if self.ratio_min else ""
         target = f"≤ {self.ratio_max:g}" if self.ratio_max else target
-        cells: dict[str, Cell] = {"Measurement": self.name, **self.values}
+        cells: dict[str, Cell] = {heading: self.name, **self.values}
         if self.ratio is not None:
             cells |= {"Rucket ÷ MinIO": self.ratio, "Target": target}
         return cells
@@ -114,6 +116,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_count("--mib", 1024, "MiB of objects to store for each object size")
     parser.add_count("--settle", 30, "seconds for which a store may settle before a measurement")
     parser.add_count("--fragments-from-kib", None, "Rucket's cluster.fragments_from_bytes in KiB")
+    parser.add_argument(
+        "--sizes",
+        nargs="+",
+        choices=SIZES,
+        default=list(SIZES),
+        help="1 KiB, 256 KiB, and 8 or 16 MiB. Not used with --hard-disks (default: all)",
+    )
     return parser.run(_measure, arguments)
 
 
@@ -136,7 +145,8 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
             rows = _on_directories(layout, options, home)
         shutil.rmtree(home)
         failed = [row.misses_target for row in rows]
-        blocks.append(table_of(f"Layout {layout}", (row.cells() for row in rows), failed))
+        title = f"Layout {layout}"
+        blocks.append(table_of(title, (row.cells(title) for row in rows), failed))
         missed += [f"{layout} {row.name}" for row in rows if row.misses_target]
     sentence = f"Missed targets: {'; '.join(missed)}." if missed else "All targets are met."
     verdict = (
@@ -172,6 +182,21 @@ def _files(directories: Sequence[Path]) -> Iterator[tuple[Path, os.stat_result]]
                     yield Path(folder, name), Path(folder, name).lstat()
 
 
+def used_bytes(path: Path, status: os.stat_result) -> int:
+    """Return the allocated bytes of a file or directory, without a segment's unwritten end.
+
+    Rucket preallocates a few segments, which later objects fill. That space does not grow with the
+    number of objects, but it would dominate a short run.
+    """
+    allocated_bytes = 512 * status.st_blocks
+    if path.suffix != ".seg":
+        return allocated_bytes
+    try:
+        return min(allocated_bytes, len(path.read_bytes().rstrip(b"\0")))
+    except FileNotFoundError:
+        return 0
+
+
 # --- Directories
 def _on_directories(layout: Layout, options: argparse.Namespace, folder: Path) -> list[Row]:
     with ExitStack() as stack:
@@ -182,11 +207,12 @@ def _on_directories(layout: Layout, options: argparse.Namespace, folder: Path) -
                 disk.mkdir(parents=True)
             stores.append(stack.enter_context(_store(name, options, folder, disks)))
         rows = list(_space_rows(stores, options))
-        memory = {each.store.name: each.processes.pss_bytes() / MIB for each in stores}
-        rows.append(
-            Row("Idle memory, MiB", memory, ratio_max=1 if layout.node_count == 1 else None)
-        )
-        for size_bytes, ratio_min in RATE_RATIOS_MIN.items():
+        if "large" in options.sizes:
+            memory = {each.store.name: each.processes.pss_bytes() / MIB for each in stores}
+            ratio_max = 1 if layout == Layout(1, 4) else None
+            rows.append(Row("Memory after the uploads, MiB", memory, ratio_max=ratio_max))
+        for size_bytes in (SIZES[name] for name in options.sizes):
+            ratio_min = RATE_RATIOS_MIN[size_bytes]
             workloads: list[PutObjects | GetObjects] = [
                 PutObjects(size_bytes),
                 GetObjects(size_bytes),
@@ -201,17 +227,19 @@ def _on_directories(layout: Layout, options: argparse.Namespace, folder: Path) -
 
 
 def _space_rows(stores: Sequence[OnDisks], options: argparse.Namespace) -> Iterator[Row]:
-    """Yield the growth of the allocated blocks on all disks, for each byte that is stored."""
+    """Yield the growth of the used blocks on all disks, for each byte that is stored."""
 
     def upload(prefix: str, count: int, size_bytes: int) -> list[int]:
         for each in stores:
             each.store.seed(prefix, count, size_bytes)
         time.sleep(options.settle)
-        return [sum(512 * found.st_blocks for _, found in _files(each.disks)) for each in stores]
+        return [sum(starmap(used_bytes, _files(each.disks))) for each in stores]
 
-    # The first objects make a store preallocate files.
+    # The first objects make a store create its own files and directories.
     before = upload("warm", 64, MEDIUM_BYTES)
-    for size_bytes in (8 * MIB, MEDIUM_BYTES):
+    for name, size_bytes in (("large", 8 * MIB), ("medium", MEDIUM_BYTES)):
+        if name not in options.sizes:
+            continue
         log(f"space for objects of {format_size(size_bytes)}")
         count = options.mib * MIB // size_bytes
         after = upload(f"space/{size_bytes}", count, size_bytes)
@@ -220,8 +248,8 @@ def _space_rows(stores: Sequence[OnDisks], options: argparse.Namespace) -> Itera
             for each, old, new in zip(stores, before, after, strict=True)
         }
         is_coded = size_bytes >= (options.fragments_from_kib or 1024) * KIB
-        name = f"Space per byte, {format_size(size_bytes)} objects"
-        yield Row(name, factors, ratio_max=SPACE_RATIO_MAX if is_coded else None)
+        title = f"Space per byte, {format_size(size_bytes)} objects"
+        yield Row(title, factors, ratio_max=SPACE_RATIO_MAX if is_coded else None)
         before = after
 
 

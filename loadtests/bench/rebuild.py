@@ -16,7 +16,7 @@ from loadtests.bench.program import Benchmark, log, require_free_space
 from loadtests.bench.results import Result, table_of
 from loadtests.bench.servers.deployment import Deployment, Server
 from loadtests.bench.servers.minio import Minio
-from loadtests.bench.servers.rucket import FOLLOWER, Rucket
+from loadtests.bench.servers.rucket import FOLLOWER, UNENCRYPTED_BULK_DATA, Rucket
 from loadtests.bench.units import MIB
 
 NODE_COUNT = 6
@@ -26,6 +26,8 @@ POLL_INTERVAL_S = 0.05
 TIMING_ERROR_MAX = 0.02
 REBUILD_TIMEOUT_S = 1800.0
 WARM_UP_S = 1.0
+
+_HIGH_PRIORITY, _UNENCRYPTED = "Rucket, high priority", "Rucket, unencrypted"
 
 Row = dict[str, str | float]
 
@@ -114,12 +116,15 @@ def measure_store(deployment: Deployment, options: argparse.Namespace) -> Iterat
 
     log(f"{name}: uploading {count} objects")
     store.seed("kept", count, object_bytes)
-    log(f"{name}: rebuilding without clients")
-    rebuild = replace_disk(deployment, choose_node(), fragment_bytes, REBUILD_TIMEOUT_S)
-    per_core = rebuild.size_bytes / MIB / max(rebuild.cpu_s, POLL_INTERVAL_S)
-    yield {"Store": name, "Clients": 0, **rebuild.cells(), "MiB per CPU second": per_core}
+    if name != _HIGH_PRIORITY:  # The priority has no effect without clients.
+        log(f"{name}: rebuilding without clients")
+        rebuild = replace_disk(deployment, choose_node(), fragment_bytes, REBUILD_TIMEOUT_S)
+        per_core = rebuild.size_bytes / MIB / max(rebuild.cpu_s, POLL_INTERVAL_S)
+        yield {"Store": name, "Clients": 0, **rebuild.cells(), "MiB per CPU second": per_core}
     number = choose_node()
     store.read_back("kept", range(count), object_bytes)
+    if name == _UNENCRYPTED:  # With clients, the governor sets the pace.
+        return
     log(f"{name}: rebuilding with clients")
     with ClusterUsers(store, options.clients) as users:
         users.await_each(READ, time.monotonic())
@@ -143,7 +148,9 @@ def deployments(options: argparse.Namespace, folder: Path) -> Iterator[Deploymen
     """Yield the stores to compare. Their settings are the defaults, unless their names differ."""
     yield Rucket(folder, NODE_COUNT, tls=options.tls)
     urgent = {"cluster": {"repair_priority": "high"}}
-    yield Rucket(folder, NODE_COUNT, name="Rucket, high priority", settings=urgent, tls=options.tls)
+    yield Rucket(folder, NODE_COUNT, name=_HIGH_PRIORITY, settings=urgent, tls=options.tls)
+    if not options.tls:
+        yield Rucket(folder, NODE_COUNT, name=_UNENCRYPTED, settings=UNENCRYPTED_BULK_DATA)
     if options.baseline:
         yield Rucket(folder, NODE_COUNT, name="Baseline", program=options.baseline, tls=options.tls)
     if options.minio:
@@ -162,7 +169,7 @@ def measure(options: argparse.Namespace, folder: Path) -> Result:
                 log(f"{row['Store']}: {row['MiB/s']:.1f} MiB/s with {row['Clients']} clients")
                 rows.append(row)
     title = f"{options.mib:,} MiB in objects of {options.object_mib} MiB"
-    title += ", with TLS everywhere" if options.tls else ". Only Rucket uses TLS between nodes"
+    title += ", with TLS everywhere" if options.tls else ". Only Rucket encrypts between nodes"
     return Result("Rebuilding a disk", [table_of(title, rows)])
 
 

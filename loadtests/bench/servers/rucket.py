@@ -35,6 +35,8 @@ METRICS_TIMEOUT_S = 60.0  # Allows for a node with a small share of a core.
 
 Settings = Mapping[str, Mapping[str, SettingValue]]
 
+UNENCRYPTED_BULK_DATA: Settings = {"cluster": {"encrypt_bulk_data": False}}
+
 
 class Rucket(Deployment):
     """A single server or a cluster. `RUCKET__SECTION__FIELD` variables apply to every node.

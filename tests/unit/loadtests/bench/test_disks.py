@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.disks import Layout, Row, parse_layouts
+from loadtests.bench.disks import Layout, Row, parse_layouts, used_bytes
 from loadtests.bench.endpoints import EndpointError
 from loadtests.bench.hard_disks import IoGroup
 
@@ -44,3 +44,12 @@ def test_a_group_limits_reads_and_writes_of_only_the_given_device(tmp_path: Path
         for direction in ("read", "write")
         for unit, limit in (("iops", 150), ("bps", 200_000_000))
     }
+
+
+def test_only_the_unwritten_end_of_a_segment_is_left_out_of_the_space(tmp_path: Path) -> None:
+    segment, other = tmp_path / "a.seg", tmp_path / "part.1"
+    for path in (segment, other):
+        path.write_bytes(b"data" + bytes(8188))
+
+    assert used_bytes(segment, segment.stat()) == 4
+    assert used_bytes(other, other.stat()) == 512 * other.stat().st_blocks

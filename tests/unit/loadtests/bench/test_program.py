@@ -92,7 +92,7 @@ def test_the_coded_benchmark_measures_every_row_with_and_without_tls(tmp_path):
     assert coded.main([*SHORT, "--stream-mib=8", "--idle-seconds=1", f"--report={tmp_path}"]) == 0
 
     rates, costs = json.loads((tmp_path / "coded.json").read_text())["published"]
-    assert (len(rates["rows"]), len(costs["rows"])) == (7, 3)
+    assert (len(rates["rows"]), len(costs["rows"])) == (9, 3)
     assert all(rate > 0 for _, rate in rates["rows"])
 
 

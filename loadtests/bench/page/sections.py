@@ -9,6 +9,10 @@ _SINGLE = "^16 clients (PUT|GET [0-9]+ KiB|GET 1 MiB|DELETE|mixed|LIST (1000 key
 _CLUSTER = "^16 clients (PUT|GET 1 )|^256 clients (PUT|GET) 1 KiB"
 _ROUNDS = "--rounds 5 --seconds 0.7 --warm-up 0.3 --warm-up-once"
 _QUICK_ROUNDS = "--rounds 1 --seconds 0.1 --warm-up 0.02"
+_DISKS = "loadtests.bench.disks"
+_FEW_OBJECTS = "--mib 256 --settle 15 --warm-up-once"
+_MEDIUM_OBJECTS = f"{_FEW_OBJECTS} --layouts 3x4 --sizes medium"
+_QUICK_DISKS = f"{_QUICK_ROUNDS} --layouts 1x4 --mib 64 --settle 1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +69,25 @@ SECTIONS = (
     Section(
         "rebuild",
         "loadtests.bench.rebuild",
-        "",
+        "--mib 2048",
         "--mib 256 --object-mib 4 --calm 1 --seconds 3",
         ("minio",),
+    ),
+    Section("disks", _DISKS, f"{_FEW_OBJECTS} --sizes small large", _QUICK_DISKS, ("minio",)),
+    Section("small-replicas", _DISKS, _MEDIUM_OBJECTS, _QUICK_DISKS, ("minio",)),
+    Section(
+        "small-fragments",
+        _DISKS,
+        f"{_MEDIUM_OBJECTS} --fragments-from-kib 256",
+        _QUICK_DISKS,
+        ("minio",),
+    ),
+    Section(
+        "hard-disks",
+        _DISKS,
+        "--hard-disks --layouts 1x4 --mib 512 --settle 5",
+        f"{_QUICK_ROUNDS} --mib 256",
+        ("minio", "mc"),
     ),
     Section("failover", "loadtests.bench.cluster", "--only deaths --deaths 3", "--deaths 1"),
     Section(

@@ -133,8 +133,7 @@ class ClusterSettings(Section):
             it to ``false`` only on a trusted network, because anyone on the path can then read and
             alter object data. Data is unencrypted only if both nodes have this value and the same
             region in `location`. Nodes still authenticate each other, and replication between
-            regions is always encrypted. For one machine with parity, the default is ``false``
-            unless ``machine.peer_bind`` names an address other than loopback.
+            regions is always encrypted.
     """
 
     node_id: Annotated[str, AfterValidator(_name)] = ""

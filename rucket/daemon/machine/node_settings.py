@@ -55,8 +55,6 @@ class MachineCluster(ClusterSettings):
             "level": plan.level,
             "fragments_per": FragmentsPer.DISK,
             "weight": len(plan.nodes[name]),
-            # Only a privileged process on this machine can capture loopback traffic.
-            "encrypt_bulk_data": not all(address.is_loopback for address in peers.values()),
         }
         cluster = cls.model_validate({**defaults, **given, **identity})
         cluster._profile = None if "fragments" in given else plan.profile  # noqa: SLF001

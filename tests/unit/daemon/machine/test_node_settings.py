@@ -13,19 +13,13 @@ from rucket.model.bind_address import BindAddress
 
 
 @pytest.mark.parametrize(
-    ("host", "configured", "is_encrypted"),
-    [
-        ("127.0.0.1", {}, False),
-        ("127.0.0.1", {"encrypt_bulk_data": True}, True),
-        ("10.0.0.1", {}, True),
-        ("10.0.0.1", {"encrypt_bulk_data": False}, False),
-    ],
+    ("configured", "is_encrypted"), [({}, True), ({"encrypt_bulk_data": False}, False)]
 )
-def test_bulk_data_is_unencrypted_by_default_only_on_loopback(
-    host: str, configured: dict, *, is_encrypted: bool
+def test_bulk_data_is_encrypted_even_on_loopback_unless_the_operator_decides_otherwise(
+    configured: dict, *, is_encrypted: bool
 ) -> None:
     names = list(layout_for(4).nodes)
-    peers = {name: BindAddress(host, 9010 + 2 * n) for n, name in enumerate(names)}
+    peers = {name: BindAddress("127.0.0.1", 9010 + 2 * n) for n, name in enumerate(names)}
     store = SimpleNamespace(disks=[None] * 4, secret="s" * 32)
 
     cluster = MachineCluster.of(ClusterSettings(**configured), store, names[0], peers)

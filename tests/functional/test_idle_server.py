@@ -13,7 +13,7 @@ import pytest
 
 from rucket.runtime.system import SystemClock
 from tests.support.clients import client_of
-from tests.support.cluster import Cluster, blob_files_of
+from tests.support.cluster import QUICK_REBALANCING, Cluster, blob_files_of
 from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.server import ROOT, RucketProcess
@@ -108,7 +108,7 @@ def test_an_idle_server_sleeps_until_a_request_wakes_all_of_its_processes(tmp_pa
         _await_no_wakeups(server)
 
         asleep_ms = SystemClock().wall_ms()
-        assert _admin(server, "status")["state"] == "healthy"
+        assert _admin(server, "status")["object_count"] == 1
         status = json.loads((server.data_dir / "run/metrics/status.json").read_text())
         assert status["sampled_ms"] >= asleep_ms
         s3.delete_object(Bucket="photos", Key="a")
@@ -123,7 +123,7 @@ def test_an_idle_cluster_wakes_for_a_commit_and_for_the_loss_of_its_leader(tmp_p
         "rucket.runtime.activity.IDLE_AFTER_S": 5.0,
         "rucket.runtime.activity.CLUSTER_POLL_S": 1e9,
     }
-    cluster = Cluster(tmp_path, timers=timers)
+    cluster = Cluster(tmp_path, timers=QUICK_REBALANCING | timers)
 
     def watermarks() -> list[bytes]:
         directories = [each.data_dir / "run/leases" for each in cluster.servers.values()]
@@ -146,7 +146,11 @@ def test_an_idle_cluster_wakes_for_a_commit_and_for_the_loss_of_its_leader(tmp_p
         wait_until(is_idle, "all nodes are idle", timeout_s=180)
 
         s3.delete_object(Bucket="photos", Key="a")
-        wait_until(lambda: s3.list_buckets() and not has_blobs(), "all replicas are removed")
+        wait_until(
+            lambda: s3.list_buckets() and not has_blobs(),
+            "all replicas are removed",
+            retry_on=FileNotFoundError,
+        )
 
         leader = cluster.leader("one")
         wait_until(is_idle, "all nodes are idle again", timeout_s=180)

@@ -51,6 +51,14 @@ def wrongly_out(checker: SafetyChecker, running: Collection[str]) -> str:
     return f"the running nodes {out} are marked out" if out else ""
 
 
+def _keeps_layout(checker: SafetyChecker, blob_id: BlobId, running_count: int) -> bool:
+    """Whether a blob has slots, and too few nodes run for a dead node to be marked out.
+
+    Such a blob is not re-encoded, so the dead node may have used up all of its parity.
+    """
+    return slot_count_of(blob_id) > 1 and running_count < checker.cluster_map.policy.replica_count
+
+
 def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
     """Every live blob must have full redundancy on the running nodes, where placement wants it."""
     placement = checker.cluster_map
@@ -64,8 +72,8 @@ def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
             wanted = sum(coding)
         elif coding is not None:
             tolerable = coding[0] + min(_SPARE_COUNT_MIN, copy_count - 1)
-            if slot_count_of(blob_id) > 1 and len(usable) < copy_count:
-                tolerable = coding[0]  # The node is never marked out, so nothing is re-encoded.
+            if _keeps_layout(checker, blob_id, len(usable)):
+                tolerable = coding[0]
             slot_count = sum(
                 min(checker.nodes[name].disk_count, slot_count_of(blob_id)) for name in usable
             )
@@ -97,9 +105,10 @@ def missing_zone_tolerance(checker: SafetyChecker, running: Collection[str]) -> 
     zones = sorted(set(zone_of.values()))
     if checker.cluster_map.policy.rule is not Rule.ZONE_AWARE or len(zones) < 2:
         return ""
+    blob_ids = [it for it in sorted(checker.live) if not _keeps_layout(checker, it, len(zone_of))]
     for zone in zones:
         others = {name for name in zone_of if zone_of[name] != zone}
-        for blob_id in sorted(checker.live):
+        for blob_id in blob_ids:
             if checker.count_on(blob_id, others) < needed_to_read(blob_id):
                 return f"{checker.describe(blob_id)} is unreadable without {zone}: {zone_of}"
     return ""

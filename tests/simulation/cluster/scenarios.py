@@ -533,3 +533,13 @@ async def _slots_without_a_node(cluster: Cluster) -> None:
     await cluster.write_all(_KEYS[:3])
     await cluster.read_all()
     node.resume()
+
+
+@_scenario(Plan(3, zone_count=3, rule=Rule.ZONE_AWARE, is_per_disk=True))
+async def _slots_without_a_zone(cluster: Cluster) -> None:
+    """One of three zones stays dead. The blobs stay readable, but cannot lose a second zone."""
+    node = _followers(cluster)[0]
+    node.halt()
+    await cluster.until_repaired(_TIMEOUT_S)
+    await cluster.read_all()
+    node.resume()

@@ -13,6 +13,7 @@ from rucket.datadir.run_files import RunFile, repair_work_file
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
+from rucket.model.type_analysis import analyze_types
 from rucket.observe.metric_directory import DIRECTORY
 from rucket.observe.metric_memory import process_metrics
 from rucket.ports.cluster import NodeReport
@@ -31,10 +32,7 @@ T = TypeVar("T")
 
 STATUS_INTERVAL_S: Final = 10.0
 
-# msgspec analyzes a type on first use, and crashes if another thread decodes that type meanwhile.
-# Several threads query the nodes at once, so the analysis must happen here.
-for _kind in (NodeStatus, NodeReport, Sample, BucketSize):
-    msgspec.json.Decoder(_kind)
+analyze_types(NodeStatus, NodeReport, Sample, BucketSize)
 
 
 class MonitoringFiles:

@@ -18,6 +18,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceError, StorageFullError
 from rucket.model.health import Health
 from rucket.model.records import UNDECODABLE
+from rucket.model.type_analysis import analyze_types
 from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import Jobs, JobStatus
 from rucket.runtime.activity import ACTIVITY
@@ -35,6 +36,8 @@ JOBS_INTERVAL_S: Final = 1.0
 
 _REFRESH_S_MAX: Final = 3.0
 _REFRESH_POLL_S: Final = 0.01
+
+analyze_types(JobStatus, NodeReport)
 
 
 class RunFile(Generic[T]):

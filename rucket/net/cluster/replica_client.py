@@ -55,6 +55,7 @@ from rucket.model.replica_messages import (
     MalformedMessageError,
     decode_sizes,
 )
+from rucket.model.type_analysis import analyze_types
 from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.link_dialer import MainLoop, TlsDialer
@@ -111,6 +112,8 @@ WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 PENDING_DELETES_MAX: Final = 100_000
 
 _REQUEST_ERRORS: Final = (*REQUEST_ERRORS, ValueError)
+
+analyze_types(BlobHead, JobStatus, LogEntry, NodeReport)
 """The exceptions that indicate a failed request. They include ValueError, which is raised when
 another thread has shut down the connection.
 """

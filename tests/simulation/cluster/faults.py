@@ -12,11 +12,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.store.blobs.blob_ids import coding_of
-from tests.simulation.cluster import claims
+from tests.simulation.cluster import claims, disk_swaps
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.situations import Situation
 from tests.simulation.world import DEVICES
-from tests.simulator.breakable_disk import Fault
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -39,12 +38,6 @@ def block(cluster: Cluster, source: str, target: str) -> None:
     for near, far, connection in cluster.connections:
         if (near, far) == (source, target) and connection.is_open:
             connection.lose()
-
-
-def lose_device(cluster: Cluster, node: Node, directory: str) -> None:
-    """Permanently removes one blob device from a running node."""
-    node.device_faults[directory] = Fault.GONE
-    cluster.checker.inventories[node.name].lose_in_use(f"{directory}/")
 
 
 def duplicate_fragment(cluster: Cluster, blob_id: BlobId, source: str, target: str) -> None:
@@ -222,13 +215,15 @@ class RandomFaults:
         self._end_later(node.free_disk, is_outage=is_whole)
         return self._note(Situation.DISK_FULL, Situation.DISK_FULL_IN_CHANGE)
 
+    def _may_lose_log(self) -> bool:
+        cluster = self._cluster
+        is_early = cluster.scheduler.now_s - self._disk_lost_s < _BETWEEN_LOST_DISKS_S
+        return not (is_early or self._outage_count) and cluster.has_all_voters()
+
     async def lose_disk(self) -> bool:
         """Replaces everything that a node stores, including its Raft log, with an empty disk."""
         cluster, node = self._cluster, self._some_node()
-        is_early = cluster.scheduler.now_s - self._disk_lost_s < _BETWEEN_LOST_DISKS_S
-        if is_early or self._outage_count or not cluster.has_all_voters():
-            return False
-        if not cluster.checker.tolerates_loss(node.name):
+        if not (self._may_lose_log() and cluster.checker.tolerates_loss(node.name)):
             return False
         self._disk_lost_s = cluster.scheduler.now_s
         node.replace_disk()
@@ -241,7 +236,7 @@ class RandomFaults:
         if self._has_lost_device or not checker.tolerates_loss(node.name, f"{directory}/"):
             return False
         self._has_lost_device = True
-        lose_device(self._cluster, node, directory)
+        disk_swaps.lose_device(self._cluster, node, directory)
         return self._note(Situation.DEVICE_LOST, Situation.DEVICE_LOST_IN_CHANGE)
 
     async def duplicate_fragments(self) -> bool:
@@ -256,6 +251,43 @@ class RandomFaults:
             source, target = self._random.sample(list(checker.numbers(blob_id)), 2)
             duplicate_fragment(self._cluster, blob_id, source, target)
         return bool(blob_ids) and self._note(Situation.DUPLICATE_FRAGMENTS)
+
+    # --- disks of running nodes
+
+    async def disturb_disks(self) -> None:
+        """Injects the faults of `Plan.disk_faults` one at a time, each as soon as it is safe."""
+        cluster = self._cluster
+        pending = list(cluster.plan.disk_faults)
+        while pending:
+            await cluster.sleep(self._random.random())
+            if not cluster.has_faults:
+                return
+            node, name = self._some_node(), self._random.choice(pending)
+            if disk_swaps.is_swappable(node) and await getattr(self, name)(node):
+                pending.remove(name)
+
+    async def return_disk(self, node: Node) -> bool:
+        """Unmounts one of a node's disks for a while."""
+        path = self._random.choice(disk_swaps.device_paths(node))
+        await disk_swaps.return_disk(self._cluster, node, path)
+        return True
+
+    async def swap_disk(self, node: Node) -> bool:
+        """Replaces one of a node's disks with an empty disk."""
+        path = self._random.choice(disk_swaps.device_paths(node))
+        if not self._cluster.checker.tolerates_loss(node.name, f"{path}/"):
+            return False
+        await disk_swaps.swap_disk(self._cluster, node, path)
+        return True
+
+    async def lose_data_directory(self, node: Node) -> bool:
+        """Erases a node's data directory, including its Raft log, and keeps its devices."""
+        if not self._may_lose_log():
+            return False
+        self._disk_lost_s = self._cluster.scheduler.now_s
+        disk_swaps.erase_data_directory(self._cluster, node)
+        await disk_swaps.until_rejoined(self._cluster, node)
+        return True
 
     # --- planned maintenance
 

@@ -30,6 +30,9 @@ FAULTS: Final = (
 MAINTENANCE: Final = ("stop_node", "replace_disk", "drain_device")
 """The names of the methods of `RandomFaults` that act on a claim by Rucket."""
 
+DISK_FAULTS: Final = ("swap_disk", "return_disk", "lose_data_directory")
+"""The names of the methods of `RandomFaults` that need `Plan.watches_devices`."""
+
 NO_CRASHES_S: Final = 1000.0
 DISK_SEEDS_START: Final = 100
 _NODE_COUNTS = (3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 6, 6, 6, 6, 7, 7, 8, 9, 10, 11, 12, 13)
@@ -57,6 +60,7 @@ class Plan:
         device_counts: the nodes get these numbers of devices in turn. Each device is a disk.
         is_per_disk: whether a node may hold several fragments of a blob from the start.
         converts: whether a rolling restart switches `is_per_disk` while faults are injected.
+        disk_faults: names from `DISK_FAULTS`. Each entry is injected at most once.
     """
 
     node_count: int
@@ -85,6 +89,7 @@ class Plan:
     device_counts: tuple[int, ...] = (2,)
     is_per_disk: bool = False
     converts: bool = False
+    disk_faults: tuple[str, ...] = ()
 
     def device_paths(self, name: str) -> list[str]:
         """The paths of a node's devices."""
@@ -100,6 +105,7 @@ class Plan:
             return cls._draw(seed, _NODE_COUNTS)
         source, plan = random.Random(f"{seed}/disks"), cls._draw(seed, (3, 3, 3, 4, 5))
         converts = source.random() < 0.5
+        swaps = "drain_device" not in plan.maintenance  # A drain changes the node's devices.
         return replace(
             plan,
             device_counts=source.choice(((2,), (2,), (4,), (3, 2, 4), (5,))),
@@ -109,6 +115,8 @@ class Plan:
             fragments_from_bytes=min(plan.fragments_from_bytes, 3000),
             # A node with slots needs a replacement for a lost device.
             faults=tuple(each for each in plan.faults if each != "lose_device"),
+            watches_devices=swaps,
+            disk_faults=(*DISK_FAULTS, source.choice(DISK_FAULTS)) if swaps else (),
         )
 
     @classmethod

@@ -316,7 +316,7 @@ async def _full_node(cluster: Cluster) -> None:
 async def _lose_device(cluster: Cluster, number: int) -> None:
     node = _followers(cluster)[0]
     cluster.blocked_blob_ports.update((node.name, other) for other in cluster.nodes)
-    faults.lose_device(cluster, node, DEVICES[number])
+    disk_swaps.lose_device(cluster, node, DEVICES[number])
     cluster.note(Situation.DEVICE_LOST)
 
     def find_unreported() -> str:

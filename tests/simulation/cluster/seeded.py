@@ -68,6 +68,8 @@ class SeededRun(Cluster):
             spawn(self._operate(), "operator"),
             *(spawn(self._send_requests(), "client") for _ in range(self.plan.client_count)),
         ]
+        if self.plan.disk_faults:
+            tasks.append(spawn(faults.disturb_disks(), "disk swaps"))
         await self.sleep(self.plan.faults_s)
 
         self.has_faults = self.is_flaky = False

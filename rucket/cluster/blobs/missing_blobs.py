@@ -36,6 +36,7 @@ class WantedBlob:
         reported_s: When the blob was last reported as possibly unrecoverable.
         file_count: The number of this node's slots that need a file.
         blocked_until_s: When to look again for a disk that can store a missing fragment.
+        pause_s: The length of the latest wait for such a disk.
     """
 
     blob_id: BlobId
@@ -48,6 +49,11 @@ class WantedBlob:
     reported_s: float = float("-inf")
     file_count: int = 1
     blocked_until_s: float = float("-inf")
+    pause_s: float = 0.0
+
+    def unblock(self) -> None:
+        """Ends the wait for a disk."""
+        self.blocked_until_s, self.pause_s = float("-inf"), 0.0
 
 
 class MissingBlobs(dict["BlobId", WantedBlob]):

@@ -120,7 +120,10 @@ REPLACEMENT_RETRY_S: Final = 30.0
 """The pause after a failed replacement of a damaged file, whose sources may be damaged too."""
 
 BLOCKED_RETRY_S: Final = 30.0
-"""The pause before repair looks again for a disk for a fragment, unless the devices change."""
+"""The first pause before repair looks again for a disk for a fragment, unless the devices change.
+
+The pause doubles up to `RETRY_S`, because each attempt opens the blob's fragments on all nodes.
+"""
 
 MISSING_MAX: Final = 10_000
 PENDING_MAX: Final = 100_000
@@ -310,6 +313,7 @@ class ReplicaRepairer:
             blob_id = blob_of(self._removed.popleft())
             wanted = self._missing.setdefault(blob_id, WantedBlob(blob_id, file_count=0))
             wanted.file_count = min(wanted.file_count + 1, slot_count_of(blob_id))
+            wanted.unblock()
         yield from self._inspect_due(self._pending)
         yield from self._inspect_due(self._suspected)
         self._has_read_log = is_current and is_at_end
@@ -345,7 +349,7 @@ class ReplicaRepairer:
         if has_changed:
             self._unlisted = None
             for wanted in self._missing.values():
-                wanted.blocked_until_s = float("-inf")
+                wanted.unblock()
             # The fragments are verified once more later, when all nodes know the change.
             self._is_inconclusive, self._verified_s = True, self._ports.clock.monotonic_s()
             self._report_missing()
@@ -934,7 +938,8 @@ class ReplicaRepairer:
         if outcome.has_failed:
             self._record_failure(wanted)
         elif outcome.lacks_disk:
-            wanted.blocked_until_s = self._ports.clock.monotonic_s() + BLOCKED_RETRY_S
+            wanted.pause_s = min(2 * wanted.pause_s or BLOCKED_RETRY_S, RETRY_S)
+            wanted.blocked_until_s = self._ports.clock.monotonic_s() + wanted.pause_s
             self._pass_holds[blob_holds.NO_FREE_DISK] = None
         else:
             del self._missing[census.blob_id]

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from rucket.cluster.blobs import blob_holds
+from rucket.cluster.blobs import blob_holds, replica_repair
 from rucket.cluster.blobs.census import take_census
 from rucket.cluster.blobs.repair_backlog import locate_blobs
 from rucket.cluster.blobs.replicated_blobs import Redundancy
@@ -225,6 +225,38 @@ def test_repair_waits_for_a_disk_and_then_fills_it(store):
     assert store.file_counts(blob_id) == [[1] * 4] * 3
     assert store.census(blob_id).count() == 12
     assert store.keepers[1].missing[0] == 0
+
+
+def test_repair_asks_less_and_less_often_about_a_blob_without_a_disk(store, monkeypatch):
+    store.put()
+    store.unmount(1, 2)
+    keeper, take, times = store.keepers[1], replica_repair.take_census, set()
+
+    def record(*arguments):
+        times.add(keeper.clock.now_ms)
+        return take(*arguments)
+
+    monkeypatch.setattr(replica_repair, "take_census", record)
+    for _ in range(20):
+        keeper.run(replica_repair.BLOCKED_RETRY_S)
+
+    assert 2 <= len(times) <= 6
+    assert keeper.repairer.holds() == [blob_holds.NO_FREE_DISK]
+
+
+def test_blobs_without_a_disk_do_not_keep_other_blobs_from_being_repaired(store, monkeypatch):
+    monkeypatch.setattr(replica_repair, "MISSING_MAX", 2)
+    for number in range(5):
+        store.keepers[0].put(f"coded-{number}", write(store.cluster.blobs[0], DATA), len(DATA))
+    store.unmount(1, 2)
+    store.keepers[1].run()
+    packed_id = write(store.nodes[0].own, b"small")
+    store.keepers[0].put("packed", packed_id, len(b"small"))
+    store.keepers[1].clock.now_ms = store.keepers[0].clock.now_ms
+
+    store.repair()
+
+    assert store.nodes[1].name in store.census(packed_id).fragment_numbers
 
 
 def test_repair_uses_a_spare_disk(tmp_path):

@@ -9,11 +9,10 @@ import typer
 
 from rucket.backup.node_backup import back_up
 from rucket.backup.restore import is_backup
-from rucket.cli.cluster_backups import create_backup, has_cluster_backups
+from rucket.cli.cluster_backups import create_backup, has_cluster_backups, load_server_settings
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.cli.terminal_text import one_line
-from rucket.config.sources import load_settings
 from rucket.daemon.machine.running_node import with_running_node
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging
@@ -81,7 +80,7 @@ def backup(
     ] = False,
 ) -> None:
     """Create a backup while the server is running."""
-    settings = load_settings(config, {"storage": {"data_dir": data_dir}})
+    settings = load_server_settings(config, data_dir)
     settings.outbound.activate()
     configure_logging("warning", pretty=True, process="backup")
     location = target or settings.backup.target

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -16,6 +17,8 @@ from rucket.backup.cluster_backup import (
 )
 from rucket.cli.progress_bars import ProgressBars
 from rucket.config.backup import S3_SCHEME, check_backup_location
+from rucket.config.minio import settings_of_urls
+from rucket.config.sources import load_settings
 from rucket.daemon.wiring.index_readers import host_of
 from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import ConfigurationError
@@ -38,6 +41,17 @@ def has_cluster_backups(location: str) -> bool:
     return location.startswith(S3_SCHEME) or any(
         (Path(location) / name).is_dir() for name in (COMPLETE, UNFINISHED)
     )
+
+
+def load_server_settings(config: Path | None, data_dir: Path | None) -> Settings:
+    """Loads the settings of the server on this machine. Options take precedence over MinIO's URLs.
+
+    Raises:
+        OperatingError: the settings are invalid.
+    """
+    if config is None and data_dir is None and (found := settings_of_urls(os.environ)):
+        return found
+    return load_settings(config, {"storage": {"data_dir": data_dir}})
 
 
 def _absolute(location: str) -> str:

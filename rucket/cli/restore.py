@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from rucket.backup.restore import restore as restore_backup
-from rucket.cli.cluster_backups import has_cluster_backups
+from rucket.cli.cluster_backups import has_cluster_backups, load_server_settings
 from rucket.cli.cluster_backups import restore as restore_cluster_backup
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import SettingsFileOption
@@ -65,12 +65,14 @@ def restore(
     ] = "",
 ) -> None:
     """Restore a backup."""
-    settings = load_settings(config, {"storage": {"data_dir": data_dir}})
-    settings.outbound.activate()
     if has_cluster_backups(source):
+        settings = load_server_settings(config, data_dir)
+        settings.outbound.activate()
         configure_logging("warning", pretty=True, process="restore")
         _print_restored(*restore_cluster_backup(with_running_node(settings), source, backup))
         return
+    settings = load_settings(config, {"storage": {"data_dir": data_dir}})
+    settings.outbound.activate()
     configured = load_settings(config, {}).storage
     is_other_directory = (
         "data_dir" in configured.model_fields_set

@@ -212,6 +212,19 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     return Translation(settings, tuple(warnings))
 
 
+def settings_of_urls(environment: Mapping[str, str]) -> Settings | None:
+    """Returns this server's settings if MINIO_VOLUMES lists URLs, and None otherwise.
+
+    A node that is started with URLs has no settings file that other commands could read.
+
+    Raises:
+        ConfigurationError, DataDirectoryError: see `translate`.
+    """
+    if "://" not in environment.get("MINIO_VOLUMES", ""):
+        return None
+    return translate(MinioCommand(), environment).settings
+
+
 def client_variables(environment: Mapping[str, str]) -> dict[str, str]:
     """Returns the variables that let ``rucket admin`` sign with MinIO's root credentials.
 

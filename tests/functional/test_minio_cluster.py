@@ -11,7 +11,7 @@ import boto3
 import httpx
 import pytest
 
-from tests.support.forked_rucket import ForkedRucket
+from tests.support.forked_rucket import ForkedRucket, run_rucket
 from tests.support.polling import wait_until
 from tests.support.server import free_ports
 
@@ -27,17 +27,34 @@ def _stop(server: ForkedRucket) -> None:
     server.wait()
 
 
-@contextmanager
-def _running(directory: Path, port: int, password: str, **variables: str) -> Iterator[list[Any]]:
-    """Starts the nodes, and yields an S3 client for each."""
-    urls = [f"http://{host}{directory}/{host}/data{{1...2}}" for host in _HOSTS]
-    variables |= {
+def _urls(directory: Path) -> list[str]:
+    return [f"http://{host}{directory}/{host}/data{{1...2}}" for host in _HOSTS]
+
+
+def _variables(directory: Path, password: str) -> dict[str, str]:
+    return {
         "HOME": str(directory),
         "MINIO_ROOT_USER": "minio",
         "MINIO_ROOT_PASSWORD": password,
         "RUCKET__SERVER__WORKERS": "1",
         "RUCKET__METRICS__ENABLED": "false",
     }
+
+
+def _run_on_node(directory: Path, port: int, password: str, *arguments: str) -> None:
+    variables = _variables(directory, password) | {
+        "MINIO_VOLUMES": " ".join(_urls(directory)),
+        "MINIO_ADDRESS": f"{_HOSTS[1]}:{port}",
+    }
+    result = run_rucket(*arguments, environment=variables, cwd=directory)
+    assert result.returncode == 0, result.stderr
+
+
+@contextmanager
+def _running(directory: Path, port: int, password: str, **variables: str) -> Iterator[list[Any]]:
+    """Starts the nodes, and yields an S3 client for each."""
+    urls = _urls(directory)
+    variables |= _variables(directory, password)
     (directory / "rucket.toml").touch()
     with (directory / "log").open("ab") as log, ExitStack() as stack:
         servers = []
@@ -71,7 +88,7 @@ def _running(directory: Path, port: int, password: str, **variables: str) -> Ite
 
 
 @pytest.mark.slow
-def test_the_nodes_form_a_cluster_that_survives_a_change_of_the_root_password(
+def test_the_nodes_form_a_cluster_that_survives_a_new_root_password_and_is_backed_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("no_proxy", ",".join(_HOSTS))
@@ -79,8 +96,14 @@ def test_the_nodes_form_a_cluster_that_survives_a_change_of_the_root_password(
     with _running(tmp_path, port, "first-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
         clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
         clients[0].put_object(Bucket="photos", Key="cat", Body=body)
+        _run_on_node(tmp_path, port, "first-password", "backup", str(tmp_path / "backup"))
 
     with _running(
         tmp_path, port, "new-password", MINIO_ROOT_PASSWORD_OLD="first-password"
     ) as clients:
         assert clients[2].get_object(Bucket="photos", Key="cat")["Body"].read() == body
+
+    (other := tmp_path / "other").mkdir()
+    with _running(other, port, "other-password") as clients:
+        _run_on_node(other, port, "other-password", "restore", str(tmp_path / "backup"))
+        assert clients[0].get_object(Bucket="photos", Key="cat")["Body"].read() == body

@@ -12,8 +12,10 @@ from urllib.parse import urlencode, urlsplit
 
 import httpx
 import pytest
+import yaml
 
 from docs.generators import metrics_page
+from tests.support.machine import machine_on
 from tests.support.polling import wait_until
 from tests.support.server import LOOPBACK, RucketProcess, free_ports
 
@@ -30,18 +32,24 @@ def test_the_page_lists_what_a_server_shows(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="Prometheus isn't installed")
-def test_prometheus_answers_alerts_and_dashboards(tmp_path: Path) -> None:
+@pytest.mark.parametrize("disk_count", [0, pytest.param(3, marks=pytest.mark.slow)])
+def test_prometheus_answers_alerts_and_dashboards(tmp_path: Path, disk_count: int) -> None:
     """From what it has scraped: no query fails for labels that don't fit each other."""
     (port,) = free_ports(1)
-    with RucketProcess(tmp_path / "server") as server:
+    server = RucketProcess(tmp_path / "server")
+    if disk_count:
+        paths = [tmp_path / f"data{number}" for number in range(disk_count)]
+        server = machine_on(tmp_path / "server", paths, storage={"assume_separate_disks": True})
+    with server:
         target = {
             "targets": [urlsplit(server.metrics_url).netloc],
             "labels": {"region": "eu", "node": "a"},
         }
+        (job,) = yaml.safe_load((_MONITORING / "prometheus.yaml").read_text())["scrape_configs"]
         config = {
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
             "rule_files": [str(_MONITORING / "alerts.yaml")],
-            "scrape_configs": [{"job_name": "rucket", "static_configs": [target]}],
+            "scrape_configs": [job | {"static_configs": [target]}],
         }
         (tmp_path / "prometheus.yaml").write_text(json.dumps(config))
         command = [
@@ -79,6 +87,8 @@ def _try_all(prometheus: str) -> None:
     )
 
     assert [rule["lastError"] for rule in rules() if rule["health"] != "ok"] == []
+    (missing,) = (rule for rule in rules() if rule["name"] == "RucketProcessMissing")
+    wait_until(lambda: not ask(missing["query"])["data"]["result"], "all processes are found")
     for path in (_MONITORING / "dashboards").glob("*.json"):
         for panel in json.loads(path.read_text())["panels"]:
             for each in panel["targets"]:

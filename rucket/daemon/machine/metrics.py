@@ -1,7 +1,7 @@
 """Serves the metrics of all nodes of a machine at one endpoint.
 
-Each series gets an ``instance`` label, as if Prometheus had scraped the nodes one by one. The
-dashboards and alerts for a cluster therefore apply unchanged.
+Each series gets an ``instance`` label for its node, which Prometheus stores as
+``exported_instance``. The dashboards and alerts treat the machine as one target.
 """
 
 from __future__ import annotations

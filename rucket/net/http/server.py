@@ -31,7 +31,8 @@ detected.
 OVERFLOW_CONNECTIONS_MAX: Final = 256
 """How many connections beyond the limit are accepted so that they can be sent an error."""
 
-_IDLE_CHECK_INTERVAL_S: Final = 2.0
+IDLE_CHECK_INTERVAL_S: Final = 0.5
+"""An idle node still serves its peers, which expect a keep-alive while it waits for a disk."""
 
 WRONG_PROTOCOL_LOG_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines about clients that use the wrong protocol."""
@@ -209,5 +210,5 @@ class HttpServer:
         self.date.refresh()
         for connection in list(self._connections):
             connection.check(now_s)
-        interval_s = _IDLE_CHECK_INTERVAL_S if self.is_idle() else CHECK_INTERVAL_S
+        interval_s = IDLE_CHECK_INTERVAL_S if self.is_idle() else CHECK_INTERVAL_S
         self._timer = loop.call_later(interval_s, self._poll) if self._connections else None

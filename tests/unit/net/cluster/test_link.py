@@ -14,6 +14,7 @@ from rucket.model.link_messages import WINDOW_BYTES, Read, StorePiece, encode_he
 from rucket.model.replica_messages import encode_batch
 from rucket.net.cluster import link_session
 from rucket.net.cluster.link_client import LAG_S, READ_STALL_S_MAX
+from rucket.net.http.server import IDLE_CHECK_INTERVAL_S
 from rucket.ports.replicas import never_skip
 from rucket.wire.internode import link_server
 from tests.unit.net.cluster.link_world import LinkWorld, blob_id
@@ -411,3 +412,8 @@ def test_random_faults_end_every_request_once_and_confirm_only_stored_data(
     for number, reading in reads:
         data = writes[number][0]
         assert reading.exception(0) or reading.result() == (len(data), data[1:])
+
+
+def test_an_idle_holder_sends_a_keep_alive_before_the_reader_gives_up() -> None:
+    # The first check after a message only restarts the holder's timer.
+    assert 2 * IDLE_CHECK_INTERVAL_S + link_server.KEEP_ALIVE_S < READ_STALL_S_MAX

@@ -24,7 +24,7 @@ _ALLOWED = {
     "wire/s3_client/backup_target.py:remove": "implements the port",
     "wire/s3_client/backup_lock.py:_release": "deletes only the lock and the claim",
     "backup/node_backup.py:copy_blob": "replaces a copy that cannot be opened",
-    "backup/cluster_backup.py:_clear_directory": "empties a local scratch directory",
+    "backup/scratch.py:_clear_directory": "empties a local scratch directory",
     "backup/restored_devices.py:register": "removes the restore marker from a device",
 }
 

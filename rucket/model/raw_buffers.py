@@ -33,7 +33,7 @@ def address_of(view: memoryview) -> int:
     """
     info = _BufferInfo()
     _get_buffer(view, info, 0)
-    address: int = info[0]
+    address: int = info[0] or 0
     _release_buffer(info)
     return address
 

@@ -172,8 +172,9 @@ def _member_certificate(
     name: str, key: Ed25519PrivateKey, ca_key: Ed25519PrivateKey, now: dt.datetime
 ) -> x509.Certificate:
     from cryptography import x509
+    from cryptography.x509.oid import ExtendedKeyUsageOID
 
-    uses = [x509.ExtendedKeyUsageOID.SERVER_AUTH, x509.ExtendedKeyUsageOID.CLIENT_AUTH]
+    uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
         x509.CertificateBuilder()

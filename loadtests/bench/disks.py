@@ -183,13 +183,13 @@ def _files(directories: Sequence[Path]) -> Iterator[tuple[Path, os.stat_result]]
 
 
 def used_bytes(path: Path, status: os.stat_result) -> int:
-    """Return the allocated bytes of a file or directory, without a segment's unwritten end.
+    """Return the allocated bytes of a file or directory, without a large file's unwritten end.
 
-    Rucket preallocates a few segments, which later objects fill. That space does not grow with the
-    number of objects, but it would dominate a short run.
+    Rucket preallocates a few segments and log files, which later writes fill. That space does not
+    grow with the number of objects, but it would dominate a short run.
     """
     allocated_bytes = 512 * status.st_blocks
-    if path.suffix != ".seg":
+    if status.st_size < LARGE_BYTES:  # Every file of an object is smaller.
         return allocated_bytes
     try:
         return min(allocated_bytes, len(path.read_bytes().rstrip(b"\0")))

@@ -46,10 +46,10 @@ def test_a_group_limits_reads_and_writes_of_only_the_given_device(tmp_path: Path
     }
 
 
-def test_only_the_unwritten_end_of_a_segment_is_left_out_of_the_space(tmp_path: Path) -> None:
-    segment, other = tmp_path / "a.seg", tmp_path / "part.1"
-    for path in (segment, other):
-        path.write_bytes(b"data" + bytes(8188))
+def test_only_the_unwritten_end_of_a_large_file_is_left_out_of_the_space(tmp_path: Path) -> None:
+    preallocated, fragment = tmp_path / "spare", tmp_path / "part.1"
+    preallocated.write_bytes(b"data" + bytes(32 << 20))
+    fragment.write_bytes(b"data" + bytes(8188))
 
-    assert used_bytes(segment, segment.stat()) == 4
-    assert used_bytes(other, other.stat()) == 512 * other.stat().st_blocks
+    assert used_bytes(preallocated, preallocated.stat()) == 4
+    assert used_bytes(fragment, fragment.stat()) == 512 * fragment.stat().st_blocks

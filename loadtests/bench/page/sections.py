@@ -69,7 +69,7 @@ SECTIONS = (
     Section(
         "rebuild",
         "loadtests.bench.rebuild",
-        "--mib 2048",
+        "",
         "--mib 256 --object-mib 4 --calm 1 --seconds 3",
         ("minio",),
     ),

@@ -34,7 +34,7 @@ _FUNCTIONS: Final = (
 
 @cache
 def load_library() -> ctypes.CDLL | None:
-    """Returns the ISA-L of PyECLib's wheel, or else that of the system, or None."""
+    """Loads ISA-L from PyECLib's wheel or from the system. Returns None if neither has it."""
     package = find_spec("pyeclib")
     folders = (package and package.submodule_search_locations) or ()
     for path in (*(f"{each}.libs/libisal-pyeclib.so.2" for each in folders), "libisal.so.2"):

@@ -112,11 +112,11 @@ WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 PENDING_DELETES_MAX: Final = 100_000
 
 _REQUEST_ERRORS: Final = (*REQUEST_ERRORS, ValueError)
-
-analyze_types(BlobHead, JobStatus, LogEntry, NodeReport)
 """The exceptions that indicate a failed request. They include ValueError, which is raised when
 another thread has shut down the connection.
 """
+
+analyze_types(BlobHead, JobStatus, LogEntry, NodeReport)
 
 _logger = logging.getLogger(__name__)
 

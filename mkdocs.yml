@@ -111,6 +111,7 @@ nav:
       - reference/s3-operations.md
       - reference/object-extensions.md
       - reference/s3-compatibility.md
+      - reference/s3-rules.md
       - reference/consistency.md
       - reference/region-guarantees.md
       - reference/mc.md

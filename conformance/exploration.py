@@ -49,7 +49,7 @@ from rucket_platform.targets.versioning import enable_versioning
 from rucket_platform.tools.progress import Progress
 from rucket_platform.verify.existing_bucket import ExistingBucket
 from rucket_platform.verify.requirements import Requirements, read_requirements
-from rucket_platform.verify.results import CheckEnded
+from rucket_platform.verify.results import CheckEnded, Status
 
 if TYPE_CHECKING:
     import argparse
@@ -255,16 +255,16 @@ def _write_report(
     folder: Path, facts: dict[str, Any], total: Findings, requirements: Requirements
 ) -> Verdict:
     found = [finding.difference for _, finding in sorted(total.findings.items())]
-    failures = [one for one in found if not requirements.accepts(one.name)]
+    statuses = {one.name: requirements.status_of(one.name) for one in found}
+    failures = [one for one in found if statuses[one.name] is Status.FAILED]
+    accepted_count = list(statuses.values()).count(Status.ACCEPTED)
     verdict = Verdict(
         not failures,
         f"{total.request_count:,} responses were compared with the model of S3. Differences: "
-        f"{len(failures)} new, {len(found) - len(failures)} accepted.",
+        f"{len(found) - accepted_count} new, {accepted_count} accepted.",
         is_incomplete=bool(total.obstacles) or not total.request_count,
     )
-    lines = [
-        f"{'failed' if one in failures else 'accepted'}: {one.name}: {one.text}" for one in found
-    ]
+    lines = [f"{statuses[one.name]}: {one.name}: {one.text}" for one in found]
     notes = [
         *(f"not supported: {text}" for text in total.unsupported),
         *(f"not checked: {text}" for text in total.obstacles),
@@ -276,15 +276,22 @@ def _write_report(
             "text": one.text,
             "rule": RULES[one.rule].statement,
             "source": RULES[one.rule].url,
+            "evidence": RULES[one.rule].evidence,
+            "recording": RULES[one.rule].recording,
             "script": file_name(one),
-            "is_accepted": one not in failures,
+            "status": statuses[one.name],
+            "is_accepted": statuses[one.name] is Status.ACCEPTED,
         }
         for one in found
     ]
     table = Table(
         "",
         ("Difference", "Example", "Rule", "Script"),
-        tuple((one.name, one.text, RULES[one.rule].statement, file_name(one)) for one in found),
+        tuple(
+            (one.name, one.text, f"{rule.statement} {rule.citation}", file_name(one))
+            for one in found
+            for rule in [RULES[one.rule]]
+        ),
         frozenset(number for number, one in enumerate(found) if one in failures),
     )
     sections = [Section("Differences", (table,))] * bool(found)

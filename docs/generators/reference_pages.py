@@ -1,4 +1,4 @@
-"""Generates the CLI, S3 operation and admin API references: `make docs-pages`."""
+"""Generates the references of the CLI, the APIs and the model of S3: `make docs-pages`."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from docs.generators.s3_support import NEVER_CONFIGURED, NOT_OFFERED
 from rucket.cli.main import app
 from rucket.wire.admin.required_actions import REQUIRED_ACTIONS
 from rucket.wire.iam import api as iam
+from rucket_platform.s3model.model.rules import RECORDINGS_URL, RULES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -101,6 +102,26 @@ response for any command, run the command with `-f json`.
 To restrict the API to certain networks, set `server.admin_networks`. Other clients receive 403
 before their credentials are checked. If you use a proxy, it must either
 [forward client addresses](../guides/proxies.md) or be outside those networks.
+"""
+
+_RULES_HEAD: Final = f"""\
+# Rules of the model of S3
+
+`rucketctl verify` and `rucketctl conformance explore` check these rules of the
+[model of S3](../guides/s3-model.md). The name of a difference starts with the name of its rule.
+
+| Evidence | Meaning |
+|---|---|
+| Recording | The named test of [LocalStack]({RECORDINGS_URL}) has a snapshot of the responses of \
+Amazon S3 that shows the rule. |
+| Documentation | The linked page of Amazon's documentation states the rule. |
+| None | No evidence is known, so a difference gives a warning and never fails a run. |
+
+The model applies a rule to more kinds of requests than its recording contains. If Amazon's recorded
+and documented behavior differ, the model accepts both.
+
+| Rule | Statement | Evidence |
+|---|---|---|
 """
 
 _JSON_TYPES: Final = {
@@ -205,12 +226,23 @@ def _admin_page() -> str:
     return "\n".join(parts)
 
 
+def _rules_page() -> str:
+    rows = []
+    for name, rule in RULES.items():
+        sources = [f"Recording `{rule.recording}`"] * bool(rule.recording)
+        sources += [f"[Documentation]({rule.url})"] * bool(rule.page)
+        statement = rule.statement.replace("*", r"\*")
+        rows.append(f"| `{name}` | {statement} | {'<br>'.join(sources) or 'None'} |\n")
+    return "".join([_RULES_HEAD, *rows])
+
+
 def pages() -> dict[Path, str]:
     """The text of each generated page."""
     return {
         _DOCS / "cli.md": _NOTICE + _cli_page(),
         _DOCS / "s3-operations.md": _NOTICE + _s3_page(),
         _DOCS / "admin-api.md": _NOTICE + _admin_page(),
+        _DOCS / "s3-rules.md": _NOTICE + _rules_page(),
     }
 
 

@@ -92,7 +92,7 @@ def script(finding: Finding) -> str:
     rule = RULES[difference.rule]
     header = [
         f"{difference.name}: {difference.text}",
-        f"Rule: {rule.statement} See {rule.url}",
+        f"Rule: {rule.statement} {rule.citation}",
         (
             f"Run `python {file_name(difference)} ENDPOINT_URL` with the usual AWS credentials. "
             "The script creates a bucket, which you can delete afterwards."

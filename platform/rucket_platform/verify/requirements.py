@@ -19,6 +19,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TargetError, UnreadableFile
+from rucket_platform.s3model.model.rules import rule_of
 from rucket_platform.settings_file.text_file import read_toml
 from rucket_platform.verify.results import Area, Evidence, Status
 
@@ -79,6 +80,13 @@ class Requirements:
         """Return whether the user accepts a difference."""
         return bool(_find(self.accepted, name))
 
+    def status_of(self, name: str) -> Status:
+        """Return the outcome of a difference. A rule without evidence can only warn."""
+        if self.accepts(name):
+            return Status.ACCEPTED
+        rule = rule_of(name)
+        return Status.WARNING if rule and rule.evidence == "none" else Status.FAILED
+
     def apply(self, check: Check, evidence: Evidence) -> Evidence:
         """Return the outcome of a check. A check's own name takes precedence over its area."""
         is_required = _find(self.required, check.name) or (
@@ -99,7 +107,9 @@ class Requirements:
             text = f"{evidence.text} Accepted because: {reasons}" if reasons else evidence.text
             return replace(evidence, text=text, status=Status.ACCEPTED)
         if remaining:
-            return replace(evidence, text=f"{evidence.text} Differences: {', '.join(remaining)}.")
+            text = f"{evidence.text} Differences: {', '.join(remaining)}."
+            status = min(map(self.status_of, remaining), key=list(Status).index)
+            return replace(evidence, text=text, status=status)
         return evidence
 
     def review(self, results: Sequence[Result], unselected: Iterable[Check]) -> Evidence | None:

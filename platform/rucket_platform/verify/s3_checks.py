@@ -137,7 +137,8 @@ class S3Checks:
 
     def _check(self, feature: Feature) -> Evidence:
         def is_final(name: str) -> bool:
-            return self._limits.stops_at_failure and not self._scratch.requirements.accepts(name)
+            status = self._scratch.requirements.status_of(name)
+            return self._limits.stops_at_failure and status is Status.FAILED
 
         with self._running():
             outcome = self._campaign.run(feature.programs(), is_final)
@@ -207,8 +208,8 @@ class S3Checks:
                     finding = self._campaign.shrink(finding, now_s + share_s)
                 files[file_name(difference)] = script(finding).encode()
         rows = tuple((one.name, one.text, file_name(one)) for one in found)
-        accepts = self._scratch.requirements.accepts
-        first = min(found, key=lambda difference: accepts(difference.name))
+        status_of = self._scratch.requirements.status_of
+        first = min(found, key=lambda difference: list(Status).index(status_of(difference.name)))
         return Evidence(
             f"{first.text} `{file_name(first)}` in the report's folder reproduces this.",
             Status.FAILED,

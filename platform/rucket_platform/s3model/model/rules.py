@@ -1,5 +1,7 @@
-"""The rules of the model, each with the page of AWS's documentation that states it.
+"""The rules of the model, each with its evidence that Amazon S3 behaves in this way.
 
+A rule has a public recording of Amazon's response, a page of Amazon's documentation, both, or no
+evidence. A difference from a rule without evidence only warns. See `Requirements.status_of`.
 Users accept differences by these names, so never rename a rule.
 """
 
@@ -7,19 +9,42 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+RECORDINGS_URL = "https://github.com/localstack/localstack/tree/main/tests/aws/services/s3"
+
 
 class Rule(NamedTuple):
-    """A statement about S3, and its page below the root of the S3 documentation."""
+    """A statement about S3, and its evidence.
+
+    Attributes:
+        page: The page that states the rule, below the root of the S3 documentation, if any.
+        recording: The test at `RECORDINGS_URL` whose snapshot of Amazon S3 shows the rule, if any.
+    """
 
     statement: str
-    page: str
+    page: str = ""
+    recording: str = ""
+
+    @property
+    def evidence(self) -> str:
+        """The strongest kind of evidence: `recording`, `documentation` or `none`."""
+        return "recording" if self.recording else "documentation" if self.page else "none"
 
     @property
     def url(self) -> str:
-        """The address of the page."""
-        return f"https://docs.aws.amazon.com/AmazonS3/latest/{self.page}.html"
+        """The address of the page or else of the recordings. It is empty without evidence."""
+        if self.page:
+            return f"https://docs.aws.amazon.com/AmazonS3/latest/{self.page}.html"
+        return RECORDINGS_URL if self.recording else ""
+
+    @property
+    def citation(self) -> str:
+        """A sentence that names all evidence."""
+        sources = [f"LocalStack's recording {self.recording} of Amazon S3"] * bool(self.recording)
+        sources += [self.url] * bool(self.page)
+        return f"Evidence: {' and '.join(sources) or 'none, so a difference only warns'}."
 
 
+# The statements, by the page that documents them. The empty page has the undocumented rules.
 _PAGES = {
     "API/ErrorResponses": {
         "refused": "A valid request succeeds.",
@@ -155,6 +180,7 @@ _PAGES = {
         "list-buckets": "ListBuckets lists a bucket exactly while it exists.",
     },
 }
+_RECORDINGS: dict[str, str] = {}
 # These rules usually concern the whole store, so their differences do not name an operation.
 GENERAL_RULES = frozenset({"clock-skew", "default-type", "future-date", "null-version", "redirect"})
 # The rules that a program with unusual input reports under its alias.
@@ -175,7 +201,12 @@ ALIASED_RULES = {
     "etag-lists": ("refused", "read-if-"),
 }
 RULES = {
-    name: Rule(statement, page)
+    name: Rule(statement, page, _RECORDINGS.get(name, ""))
     for page, statements in _PAGES.items()
     for name, statement in statements.items()
 }
+
+
+def rule_of(difference_name: str) -> Rule | None:
+    """Return the rule that a difference breaks, or None if the model did not report it."""
+    return RULES.get(difference_name.partition("/")[0])

@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 
 from rucket_platform.errors import PlatformError
+from rucket_platform.s3model.model.rules import RULES, Rule
 from rucket_platform.verify.requirements import read_requirements
 from rucket_platform.verify.results import Area, Difference, Evidence, Status
 from rucket_platform.verify.runner import Check, Runner
@@ -99,3 +100,22 @@ def test_the_first_failure_ends_the_run_without_waiting_for_other_checks():
     release.set()
 
     assert [one.status for one in runner.results].count(Status.UNCHECKED) == 3
+
+
+@pytest.mark.parametrize("text", ["skip = []", 'require = ["If-Match"]'])
+@pytest.mark.parametrize(
+    ("rule", "others", "outcome"),
+    [
+        (Rule("A guess."), (), Status.WARNING),
+        (Rule("A guess."), DIFFERENCES, Status.FAILED),
+        (Rule("A fact.", page="API/API_PutObject"), (), Status.FAILED),
+        (Rule("A fact.", recording="test_put_object"), (), Status.FAILED),
+    ],
+)
+def test_a_rule_without_evidence_can_only_warn(read, monkeypatch, text, rule, others, outcome):
+    monkeypatch.setitem(RULES, "new", rule)
+    differences = (Difference("new/PutObject", ""), *others)
+
+    judged = read(text).apply(check(), Evidence("Seen.", Status.FAILED, differences=differences))
+
+    assert judged.status is outcome

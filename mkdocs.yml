@@ -120,6 +120,7 @@ nav:
       - internals/architecture.md
       - internals/consensus-and-erasure-coding.md
       - internals/regions.md
+      - internals/background-jobs.md
       - internals/invariants.md
       - internals/object-import.md
       - internals/on_disk_format.md

@@ -113,7 +113,7 @@ _RULES_HEAD: Final = f"""\
 | Evidence | Meaning |
 |---|---|
 | Recording | The named test of [LocalStack]({RECORDINGS_URL}) has a snapshot of the responses of \
-Amazon S3 that shows the rule. |
+Amazon S3 that shows the rule. A link leads to a response that a user has published. |
 | Documentation | The linked page of Amazon's documentation states the rule. |
 | None | No evidence is known, so a difference gives a warning and never fails a run. |
 
@@ -229,7 +229,9 @@ def _admin_page() -> str:
 def _rules_page() -> str:
     rows = []
     for name, rule in RULES.items():
-        sources = [f"Recording `{rule.recording}`"] * bool(rule.recording)
+        is_link = rule.recording.startswith("https:")
+        recording = f"[Recording]({rule.recording})" if is_link else f"Recording `{rule.recording}`"
+        sources = [recording] * bool(rule.recording)
         sources += [f"[Documentation]({rule.url})"] * bool(rule.page)
         statement = rule.statement.replace("*", r"\*")
         rows.append(f"| `{name}` | {statement} | {'<br>'.join(sources) or 'None'} |\n")

@@ -164,8 +164,9 @@ def _write_and_read() -> Iterator[Program]:
         put("long", Metadata={"long": "abcdefghij" * 170}),
         put("too-long", Metadata={"a": "x" * 1500, "b": "y" * 1500}),
     )
-    odd = {"under_score": "a  b", "quoted": '"x"', "empty": ""}
-    yield _program(put("k", Metadata=odd), alias="metadata-values")
+    yield _program(put("k", Metadata={"spaces": "a  b", "empty": ""}), alias="metadata-values")
+    symbols = {"under_score": "a", "quoted": '"x"'}
+    yield _program(put("k", Metadata=symbols), alias="metadata-symbols")
     singly = (get("stored", **{name: value}) for name, value in OVERRIDES.items())
     overridden = (
         read(key, via=via, **OVERRIDES)
@@ -836,6 +837,8 @@ def _versioning() -> Iterator[Program]:
         actions = _conditional_writes(_conditional_completion, name)
         yield versioned(*incidental(one for one in actions if isinstance(one, Step)))
     yield versioned(_literal("k", b"same"), _literal("k", b"same"), delete("k", **old(0)))
+    # Either write may become the current version, but both must be kept.
+    yield versioned(*incidental([start("k"), part("k", 1), put("k"), complete("k")]), look())
     for name in ("IfNoneMatch", "IfMatch"):
         actions = _conditional_writes(_conditional_put, name)
         yield versioned(*incidental(one for one in actions if isinstance(one, Step)))

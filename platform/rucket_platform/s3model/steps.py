@@ -278,8 +278,6 @@ def part_list(
 
     def value(scope: Scope) -> object:
         upload = _upload(scope, key, index)
-        if upload.is_open and scope.bucket.changed_s.get(upload.key, 0) > upload.timing.started_s:
-            raise Unresolved  # AWS may give precedence to the write that started later.
         entries = []
         for number in sorted(upload.parts) if numbers is None else numbers:
             part = upload.parts.get(number)

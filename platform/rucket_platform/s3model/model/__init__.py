@@ -3,21 +3,24 @@
 Each operation is a function of the bucket's state and of one request with its response. The
 function lists the reasons to refuse the request, compares the response, and updates the state.
 If the store accepts a write that it should have refused, the state follows the store, so that one
-fault causes one difference.
+fault causes one difference. If a write has several allowed results, the model keeps a state for
+each result until a response rules it out.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from dataclasses import fields
+from typing import TYPE_CHECKING, NamedTuple
 
 from rucket_platform.s3model.model import access, buckets, listings, reads, uploads, writes
+from rucket_platform.s3model.model.exchange import Exchange, UnknownState
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket_platform.s3model.model.exchange import Exchange
     from rucket_platform.s3model.model.state import Bucket
 
+_ALTERNATIVES_MAX = 16
 OPERATIONS: dict[str, Callable[[Bucket, Exchange], None]] = {
     "PutObject": writes.put_object,
     "CopyObject": writes.copy_object,
@@ -54,6 +57,41 @@ def apply(bucket: Bucket, exchange: Exchange) -> None:
     Raises:
         UnknownState: The model cannot tell what the store now contains.
     """
+    if not bucket.alternatives:
+        _apply(bucket, exchange)
+        return
+    states, bucket.alternatives = [bucket, *bucket.alternatives], []
+    trials = [Exchange(exchange.call, exchange.response) for _ in states]
+    ranks = list(map(_try, states, trials))
+    best = min(ranks)
+    vars(exchange).update(vars(trials[ranks.index(best)]))
+    kept = [state for state, rank in zip(states, ranks, strict=True) if rank == best]
+    first, *rest = (one for state in kept for one in (state, *state.alternatives))
+    if best.is_unknown or len(rest) > _ALTERNATIVES_MAX:
+        raise UnknownState
+    for state in kept:
+        state.alternatives = []
+    for one in fields(bucket):
+        setattr(bucket, one.name, getattr(first, one.name))
+    bucket.alternatives = rest
+
+
+class _Rank(NamedTuple):
+    """How badly a response fits a state."""
+
+    difference_count: int
+    is_unknown: bool
+
+
+def _try(bucket: Bucket, exchange: Exchange) -> _Rank:
+    try:
+        _apply(bucket, exchange)
+    except UnknownState:
+        return _Rank(len(exchange.differences), is_unknown=True)
+    return _Rank(len(exchange.differences), is_unknown=False)
+
+
+def _apply(bucket: Bucket, exchange: Exchange) -> None:
     access.check(bucket, exchange)
     if bucket.exists or exchange.call.operation == "ListBuckets":
         OPERATIONS[exchange.call.operation](bucket, exchange)

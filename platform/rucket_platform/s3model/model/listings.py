@@ -95,6 +95,9 @@ def _page(bucket: Bucket, exchange: Exchange, items: Iterable[_Item]) -> list[_I
         markers = {name: exchange.found(f"Next{name}") for name in marker_names}
         if operation == "ListObjects" and not given.get("Delimiter") and page:
             markers["Marker"] = markers["Marker"] or page[-1][0]
+        if operation == "ListMultipartUploads" and page and page[-1][1] is None:
+            # Amazon documents a marker, but its recorded page with a common prefix has none.
+            markers["KeyMarker"] = markers["KeyMarker"] or page[-1][0]
         name = page[-1][0] if page else start.name
         seen = {item for item in listed if item.key == name}
         cursor = Cursor(

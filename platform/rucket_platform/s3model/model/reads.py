@@ -33,6 +33,7 @@ def find_version(
             exchange.may_refuse(405, "MethodNotAllowed")
     elif version is None:
         exchange.must_refuse("missing-version", 404, "NoSuchVersion", "NoSuchKey")
+        allow_foreign_version(bucket, exchange, version_id)
     else:
         # Only the error of a plain read is documented.
         exchange.must_refuse("marker-read", 405 if is_plain_read else (400, 404, 405))
@@ -40,6 +41,18 @@ def find_version(
         allowed = ("true",) if version else (None, "false")
         exchange.expect("delete-marker", ("Headers", "x-amz-delete-marker"), *allowed)
     return None
+
+
+def is_foreign_version(bucket: Bucket, version_id: str | None) -> bool:
+    """Return whether a request names a version ID that the store has never returned."""
+    existing = (one.id for versions in bucket.versions.values() for one in versions)
+    return version_id not in {None, "null", *existing, *(one for _, one in bucket.removed)}
+
+
+def allow_foreign_version(bucket: Bucket, exchange: Exchange, version_id: str | None) -> None:
+    """Allow Amazon's recorded error for an invented version ID."""
+    if is_foreign_version(bucket, version_id):
+        exchange.may_refuse(400, "InvalidArgument")
 
 
 def matches(condition: str, etag: str) -> bool:
@@ -68,7 +81,10 @@ def check_conditions(exchange: Exchange, version: Version, prefix: str = "") -> 
         fails("read-if-unmodified", 412)
     if none_match and matches(none_match, version.etag):
         fails("read-if-none-match", 304)
-    if modified_since and modified <= modified_since:
+    if modified_since and modified_since > (exchange.response.server_time or modified):
+        # Amazon documents a refusal, but its recorded responses ignore a date in the future.
+        exchange.may_refuse(412 if prefix else 304)
+    elif modified_since and modified <= modified_since:
         if none_match or (prefix and match):
             # RFC 7232 ignores the date here, but AWS does not document this combination.
             exchange.may_refuse(412 if prefix else 304)

@@ -17,7 +17,8 @@ class Rule(NamedTuple):
 
     Attributes:
         page: The page that states the rule, below the root of the S3 documentation, if any.
-        recording: The test at `RECORDINGS_URL` whose snapshot of Amazon S3 shows the rule, if any.
+        recording: The test at `RECORDINGS_URL` whose snapshot of Amazon S3 shows the rule, or the
+            address of another page that quotes Amazon's response, if any.
     """
 
     statement: str
@@ -34,45 +35,58 @@ class Rule(NamedTuple):
         """The address of the page or else of the recordings. It is empty without evidence."""
         if self.page:
             return f"https://docs.aws.amazon.com/AmazonS3/latest/{self.page}.html"
-        return RECORDINGS_URL if self.recording else ""
+        return RECORDINGS_URL if self.recording.startswith("test_") else self.recording
 
     @property
     def citation(self) -> str:
         """A sentence that names all evidence."""
-        sources = [f"LocalStack's recording {self.recording} of Amazon S3"] * bool(self.recording)
+        sources = [f"the recording {self.recording} of Amazon S3"] * bool(self.recording)
         sources += [self.url] * bool(self.page)
         return f"Evidence: {' and '.join(sources) or 'none, so a difference only warns'}."
 
 
 # The statements, by the page that documents them. The empty page has the undocumented rules.
 _PAGES = {
-    "API/ErrorResponses": {
+    "": {
         "refused": "A valid request succeeds.",
         "status": "A successful request has its documented status code.",
+        "future-date": "A presigned URL does not work an hour before its date.",
+        "default-type": "An object without a Content-Type is returned as an octet stream.",
+        "content-encoding": "An object with a Content-Encoding is returned as it was stored.",
+        "missing-part": "A read of a part that does not exist is refused.",
+        "if-match-missing-key": "A write with If-Match fails if the object does not exist.",
+        "self-copy": "An object can be copied onto itself only if something changes.",
+        "repeated-delete-marker": "A deletion adds a marker even if the object does not exist.",
+        "copy-range": "The range of a part copy must be within the source.",
+        "metadata-symbols": "Metadata may have underscores in its names and quotes in its values.",
+        "metadata-values": "A metadata value may be empty, or contain repeated spaces.",
+    },
+    "API/ErrorResponses": {
         "server-error": "A request does not fail with a server error every time.",
-        "malformed-response": "A response can be parsed, and its timestamps have S3's formats.",
         "missing-key": "A request for a missing object fails with NoSuchKey.",
         "missing-version": "A request for a missing version fails with NoSuchVersion.",
         "missing-upload": "A request for a finished or unknown upload fails with NoSuchUpload.",
         "missing-bucket": "A request for a deleted bucket fails with NoSuchBucket.",
-        "anonymous": "A request without credentials fails with AccessDenied.",
         "wrong-secret": "A request with a wrong secret key fails with SignatureDoesNotMatch.",
         "unknown-key": "A request with an unknown access key fails with InvalidAccessKeyId.",
         "clock-skew": "A request whose date is an hour from the server's time is refused.",
         "incomplete-body": "An upload that ends before its declared length stores nothing.",
+        "unsatisfiable-range": "A range that starts beyond the end fails with InvalidRange.",
     },
-    "API/sigv4-auth-using-authorization-header": {
+    "API/sig-v4-header-based-auth": {
         "altered-request": "A signature is valid only for its method, key, query and headers.",
         "unsigned-header": "The signature must cover every x-amz-* header.",
         "altered-body": "The body must match its signed hash or chunk signatures.",
     },
-    "API/sigv4-query-string-auth": {
+    "userguide/using-presigned-url": {
         "expiry": "A presigned URL or form stops working when it expires.",
-        "future-date": "A presigned URL does not work an hour before its date.",
         "expiry-limit": "A presigned URL is valid for at most seven days.",
     },
-    "API/sigv4-HTTPPOSTConstructPolicy": {
+    "userguide/HTTPPOSTForms": {
         "form-policy": "A form upload must meet its policy, which must cover every field.",
+    },
+    "userguide/access-control-overview": {
+        "anonymous": "A request without credentials fails with AccessDenied.",
     },
     "userguide/object-keys": {
         "key-length": "A key has at most 1,024 bytes.",
@@ -80,11 +94,8 @@ _PAGES = {
     },
     "userguide/UsingMetadata": {
         "metadata": "An object has exactly the user metadata of the request that created it.",
-        "metadata-values": "Metadata may be empty, or contain quotes and repeated spaces.",
-        "default-type": "An object without a Content-Type is returned as an octet stream.",
         "metadata-size": "User metadata has at most 2 KB.",
         "headers": "An object has exactly the content headers of the request that created it.",
-        "content-encoding": "An object with a Content-Encoding is returned as it was stored.",
         "redirect": "An object keeps its website redirect location, which a copy does not inherit.",
         "storage-class": "An object keeps its storage class.",
         "last-modified": "Last-Modified is the time of the write, and never changes.",
@@ -98,28 +109,25 @@ _PAGES = {
     "API/API_GetObject": {
         "content": "A read returns the bytes and the length of the last write.",
         "range": "A range read returns the requested bytes with 206 and a Content-Range.",
-        "unsatisfiable-range": "A range that starts beyond the end fails with InvalidRange.",
         "part-read": "A read with partNumber returns that part and the number of parts.",
-        "missing-part": "A read of a part that does not exist is refused.",
         "read-if-match": "A read fails with 412 unless If-Match matches.",
         "read-if-none-match": "A read returns 304 with the ETag if If-None-Match matches.",
         "read-if-modified": "A read returns 304 unless the object is newer than If-Modified-Since.",
         "read-if-unmodified": "A read fails if the object is newer than If-Unmodified-Since.",
-        "etag-lists": "If-Match and If-None-Match accept *, lists and ETags without quotes.",
         "response-overrides": "The response-* parameters replace the headers of the response.",
         "tag-count": "x-amz-tagging-count is the number of the object's tags.",
+        "etag-lists": "Read conditions accept * and lists as in RFC 7232, and unquoted ETags.",
+        "malformed-response": "A response can be parsed, and its timestamps have S3's formats.",
     },
     "API/API_GetObjectAttributes": {
         "attributes": "GetObjectAttributes returns the object's ETag, size and parts.",
     },
-    "userguide/conditional-writes": {
+    "API/API_PutObject": {
         "if-none-match": "A write with If-None-Match fails with 412 if the object exists.",
         "if-match": "A write with If-Match fails with 412 if the object has another ETag.",
-        "if-match-missing-key": "A write with If-Match fails if the object does not exist.",
     },
     "API/API_CopyObject": {
         "copy-condition": "A copy fails with 412 unless its source meets the conditions.",
-        "self-copy": "An object can be copied onto itself only if something changes.",
     },
     "API/API_DeleteObject": {
         "delete-if-match": "A deletion with If-Match fails if the object has another ETag.",
@@ -139,7 +147,6 @@ _PAGES = {
     },
     "userguide/DeleteMarker": {
         "delete-marker": "A deletion in a versioned bucket adds a marker, which responses report.",
-        "repeated-delete-marker": "A deletion adds a marker even if the object does not exist.",
         "marker-read": "A read of a delete marker's version ID is refused.",
     },
     "API/API_ListObjectsV2": {
@@ -160,9 +167,7 @@ _PAGES = {
     "API/API_ListParts": {
         "list-parts": "The latest upload of each part is listed, in the order of part numbers.",
     },
-    "API/API_UploadPartCopy": {
-        "copy-range": "The range of a part copy must be within the source.",
-    },
+    "API/API_UploadPartCopy": {},
     "userguide/qfacts": {
         "part-number": "Part numbers are between 1 and 10,000.",
         "part-size": "Every part except the last has at least 5 MiB.",
@@ -180,7 +185,76 @@ _PAGES = {
         "list-buckets": "ListBuckets lists a bucket exactly while it exists.",
     },
 }
-_RECORDINGS: dict[str, str] = {}
+_RECORDINGS = {
+    "future-date": "https://github.com/minio/minio/issues/2638",
+    "refused": "test_put_object",
+    "status": "test_delete_object",
+    "missing-key": "test_range_key_not_exists",
+    "missing-version": "test_delete_object_versioned",
+    "missing-upload": "test_multipart_no_such_upload",
+    "missing-bucket": "test_get_object_no_such_bucket",
+    "altered-request": "test_s3_put_presigned_url_with_different_headers",
+    "unsigned-header": "test_put_url_metadata_with_sig_s3v4",
+    "expiry": "test_s3_presigned_url_expired",
+    "form-policy": "test_post_object_policy_validation_size",
+    "key-names": "test_put_get_object_special_character",
+    "metadata": "test_s3_copy_object_in_place_metadata_directive",
+    "metadata-symbols": (
+        "test_metadata_header_character_decoding, test_user_metadata_rfc2047_encoded"
+    ),
+    "default-type": "test_put_object",
+    "headers": "test_put_and_get_object_with_content_language_disposition",
+    "content-encoding": "test_s3_upload_download_gzip",
+    "redirect": "test_s3_copy_object_in_place_website_redirect_location",
+    "storage-class": "test_put_object_storage_class",
+    "etag": "test_multipart_copy_object_etag",
+    "content-md5": "test_s3_invalid_content_md5",
+    "wrong-checksum": "test_put_object_checksum",
+    "checksum": "test_s3_get_object_checksum",
+    "content": "test_put_object_on_suspended_bucket",
+    "range": "test_get_object_range",
+    "unsatisfiable-range": "test_get_object_range",
+    "part-read": "test_get_object_part",
+    "missing-part": "test_get_object_part",
+    "read-if-match": "test_s3_get_object_preconditions",
+    "read-if-none-match": "test_s3_get_object_preconditions",
+    "read-if-modified": "test_s3_get_object_preconditions",
+    "read-if-unmodified": "test_s3_get_object_preconditions",
+    "response-overrides": "test_s3_get_object_header_overrides",
+    "tag-count": "test_put_object_with_tags",
+    "attributes": "test_get_object_attributes",
+    "if-none-match": "test_put_object_if_none_match",
+    "if-match": "test_put_object_if_match",
+    "if-match-missing-key": "test_put_object_if_match",
+    "copy-condition": "test_s3_copy_object_preconditions",
+    "self-copy": "test_s3_copy_object_in_place",
+    "delete-if-match": "test_delete_object_if_match_non_express",
+    "batch-result": "test_delete_objects",
+    "tags": "test_object_tagging_versioned",
+    "version-id": "test_delete_object_versioned",
+    "null-version": "test_put_object_on_suspended_bucket",
+    "versioning-status": "test_bucket_versioning_crud",
+    "delete-marker": "test_delete_object_versioned",
+    "repeated-delete-marker": "test_delete_object_versioned",
+    "marker-read": "test_delete_object_versioned",
+    "list-keys": "test_list_objects_v2_continuation_start_after",
+    "list-prefixes": "test_list_objects_marker_common_prefixes",
+    "list-paging": "test_list_objects_next_marker",
+    "list-fields": "test_list_objects_next_marker",
+    "list-echo": "test_list_objects_v2_with_prefix_and_delimiter",
+    "list-versions": "test_list_objects_versions_markers",
+    "list-uploads": "test_list_multiparts_next_marker",
+    "upload-order": "test_list_multiparts_next_marker",
+    "list-parts": "test_list_parts_pagination",
+    "copy-range": "test_upload_part_copy_range",
+    "part-number": "test_complete_multipart_parts_order",
+    "part-size": "test_multipart_complete_multipart_too_small",
+    "upload-id": "test_multipart_and_list_parts",
+    "invalid-part": "test_multipart_complete_multipart_wrong_part",
+    "part-order": "test_complete_multipart_parts_order",
+    "object-size": "test_multipart_size_validation",
+    "bucket-not-empty": "test_delete_versioned_bucket_with_objects",
+}
 # These rules usually concern the whole store, so their differences do not name an operation.
 GENERAL_RULES = frozenset({"clock-skew", "default-type", "future-date", "null-version", "redirect"})
 # The rules that a program with unusual input reports under its alias.
@@ -198,6 +272,7 @@ ALIASED_RULES = {
     ),
     "content-encoding": ("refused", "content", "range", "headers"),
     "metadata-values": ("refused", "metadata"),
+    "metadata-symbols": ("refused", "metadata"),
     "etag-lists": ("refused", "read-if-"),
 }
 RULES = {

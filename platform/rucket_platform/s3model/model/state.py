@@ -133,6 +133,7 @@ class Bucket:
         former_etags: The ETag that each key had before it was last overwritten or deleted.
         changed_s: When the latest write or deletion of each key started.
         has_tagging: Whether the store has shown that it supports tags.
+        alternatives: The other states that all responses so far allow.
     """
 
     name: str
@@ -147,6 +148,7 @@ class Bucket:
     uploads: list[Upload] = field(default_factory=list)
     cursor: Cursor | None = None
     has_tagging: bool = False
+    alternatives: list[Bucket] = field(default_factory=list)
 
     def find(self, key: str, version_id: str | None = None) -> Version | None:
         """Return a version or delete marker, by default the newest."""
@@ -160,7 +162,7 @@ class Bucket:
 
     def note_change(self, key: str, started_s: float) -> None:
         """Record that a key is about to be overwritten or deleted."""
-        self.changed_s[key] = started_s
+        self.changed_s[key] = max(started_s, self.changed_s.get(key, started_s))
         if current := self.current(key):
             self.former_etags[key] = current.etag
 

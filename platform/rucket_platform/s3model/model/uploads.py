@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -195,7 +196,28 @@ def complete_upload(bucket: Bucket, exchange: Exchange) -> None:
         version.checksums = {upload.algorithm: checksum_of(upload.algorithm, content.body)}
     reads.check_checksums(exchange, (), version, is_asked=True)
     _check_names(bucket, exchange)
+    is_overtaken = bucket.changed_s.get(upload.key, 0) > upload.timing.started_s
+    history = list(bucket.versions.get(upload.key, ()))
     writes.add_version(bucket, exchange, version, ("VersionId",))
+    if is_overtaken:
+        _allow_order_of_start(bucket, version, history)
+
+
+def _allow_order_of_start(bucket: Bucket, version: Version, before: list[Version]) -> None:
+    """Allow that the writes which started after an upload prevail, as Amazon documents.
+
+    Args:
+        before: The versions of the key before the upload was completed.
+    """
+    after = bucket.versions[version.key]
+    later = [one for one in before if one.timing.started_s > version.timing.started_s]
+    if bucket.versioning and all(one in after for one in later):
+        history = [*(one for one in after if one not in later), *later]
+    else:
+        history = before
+    if history != after:
+        versions = bucket.versions | {version.key: history}
+        bucket.alternatives.append(deepcopy(replace(bucket, versions=versions, alternatives=[])))
 
 
 def abort_upload(bucket: Bucket, exchange: Exchange) -> None:

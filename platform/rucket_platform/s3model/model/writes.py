@@ -149,6 +149,7 @@ def copy_object(bucket: Bucket, exchange: Exchange) -> None:
     headers = dict((requested if replaces else source.properties).headers)
     if not replaces:  # AWS documents that a redirect is never copied.
         headers.pop("WebsiteRedirectLocation", None)
+        headers |= {name: given[name] for name in given.keys() & {"WebsiteRedirectLocation"}}
     version.properties = replace(
         requested if replaces else source.properties,
         headers=headers,
@@ -212,6 +213,7 @@ def delete_object(bucket: Bucket, exchange: Exchange) -> None:
     given, current = exchange.given, bucket.current(exchange.given["Key"])
     if "VersionId" in given and not bucket.find(given["Key"], given["VersionId"]):
         exchange.may_refuse(404)
+        reads.allow_foreign_version(bucket, exchange, given["VersionId"])
     if "IfMatch" in given and current is None:
         exchange.may_refuse((404, 412))
     elif "IfMatch" in given and current and not reads.matches(given["IfMatch"], current.etag):
@@ -228,8 +230,18 @@ def delete_objects(bucket: Bucket, exchange: Exchange) -> None:
     is_refused_per_key = len(exchange.found("Errors") or ()) == len(entries)
     if (exchange.is_unauthorized and is_refused_per_key) or not exchange.succeeded(200):
         return
-    if not exchange.expect("batch-result", "Errors", None):
+    errors = exchange.found("Errors") or ()
+    # Amazon documents success for a missing version, but its recorded response has an error.
+    missing = {
+        (one.get("Key"), one.get("VersionId"))
+        for one in errors
+        if one.get("Code") == "NoSuchVersion"
+        and one.get("VersionId")
+        and not bucket.find(one.get("Key"), one["VersionId"])
+    }
+    if len(missing) < len(errors) and not exchange.expect("batch-result", "Errors", None):
         raise UnknownState
+    entries = [one for one in entries if (one["Key"], one.get("VersionId")) not in missing]
     deleted = exchange.found("Deleted") or []
     places: dict[tuple[str, str | None], int] = {}
     for index, one in enumerate(deleted):

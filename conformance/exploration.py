@@ -254,7 +254,8 @@ def _explore(options: argparse.Namespace) -> int:
 def _write_report(
     folder: Path, facts: dict[str, Any], total: Findings, requirements: Requirements
 ) -> Verdict:
-    found = [finding.difference for _, finding in sorted(total.findings.items())]
+    names = sorted(total.findings, key=requirements.urgency)
+    found = [total.findings[name].difference for name in names]
     statuses = {one.name: requirements.status_of(one.name) for one in found}
     failures = [one for one in found if statuses[one.name] is Status.FAILED]
     accepted_count = list(statuses.values()).count(Status.ACCEPTED)

@@ -290,6 +290,28 @@ def test_a_run_that_is_out_of_time_does_not_pass(run):
 
     assert evidence.status is Status.WARNING
     assert "Raise --timeout-s" in evidence.text
+    assert evidence.is_unfinished
+
+
+@pytest.mark.parametrize(
+    ("obstacles", "status"), [([], Status.WARNING), (["Denied."], Status.UNCHECKED)]
+)
+def test_a_rule_without_evidence_warns_and_hides_no_obstacle(
+    run, plant, monkeypatch, obstacles, status
+):
+    program = Program([ways.put("k", Metadata={"a": "b  c"}), Audit()], alias="metadata-values")
+    real_run = Campaign.run
+
+    def run_program(campaign, *_):
+        return replace(real_run(campaign, [program]), obstacles=obstacles)
+
+    monkeypatch.setattr(Campaign, "run", run_program)
+    plant(alters("GetObject", lambda _, fields: fields.update(Metadata={"a": "b c"})))
+
+    (evidence,) = run("Write and read")
+
+    assert evidence.status is status
+    assert [one.name for one in evidence.differences] == ["metadata-values"]
 
 
 @pytest.mark.slow

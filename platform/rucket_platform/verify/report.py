@@ -14,7 +14,9 @@ from rucket_platform.command_line import ExitCode
 from rucket_platform.reports.content import Case, Outcome
 from rucket_platform.reports.junit import junit_xml
 from rucket_platform.reports.page import format_cell, is_numeric
-from rucket_platform.verify.results import Area, Result, Status, exit_code, tally
+from rucket_platform.s3model.model.rules import rule_of
+from rucket_platform.verify.causes import Cause, causes_of
+from rucket_platform.verify.results import Area, Difference, Result, Status, exit_code, tally
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -62,31 +64,20 @@ class Run:
         return {area: results for area, results in found.items() if results}
 
     @property
-    def findings(self) -> list[tuple[Result, str]]:
-        """The results that need attention, with titles. Checks with one cause share an entry."""
-        causes: dict[tuple[Status, str], list[Result]] = {}
-        for result in sorted(self.results, key=_urgency):
-            if result.status.needs_attention:
-                causes.setdefault((result.status, result.evidence.text), []).append(result)
-        return [
-            (
-                same[0],
-                ", ".join(one.title for one in same) if len(same) <= 4 else f"{len(same)} checks",
-            )
-            for same in causes.values()
-        ]
+    def causes(self) -> list[Cause]:
+        """The distinct causes of the results that need attention, worst first."""
+        return causes_of(self.results)
 
 
 def summary_lines(run: Run) -> list[str]:
-    """Return a line for each area and each finding, followed by the verdict."""
+    """Return a line for each area and each cause, followed by the verdict."""
     lines = [f"{area:<20}{tally(results)}" for area, results in run.areas.items()]
     if run.unselected:
         lines.append(f"{'Not selected':<20}{', '.join(run.unselected)}")
-    if run.findings:
-        lines += [
-            "",
-            *(f"{one.status}: {title}: {one.evidence.text}" for one, title in run.findings),
-        ]
+    if causes := run.causes:
+        lines += ["", *map(_line, causes)]
+    if any(cause.example for cause in causes):
+        lines.append("The report has the rule, the evidence and a script for each difference.")
     lines += ["", f"{run.verdict}: {tally(run.results)} in {run.duration_s:.0f} s"]
     # A store's error messages must not send control sequences to the terminal.
     return ["".join(each if each.isprintable() else " " for each in line) for line in lines]
@@ -120,7 +111,7 @@ def report_files(run: Run) -> dict[str, str | bytes]:
                 "status": one.status,
                 "evidence": one.evidence.text,
                 "duration_s": round(one.duration_s, 3),
-                "differences": [asdict(each) for each in one.evidence.differences],
+                "differences": [_entry(each) for each in one.evidence.differences],
             }
             for one in run.results
         ],
@@ -133,8 +124,18 @@ def report_files(run: Run) -> dict[str, str | bytes]:
     }
 
 
-def _urgency(result: Result) -> int:
-    return list(Status).index(result.status)
+def _line(cause: Cause) -> str:
+    is_unproven = cause.example and cause.status is Status.WARNING
+    remark = " Amazon's behavior is unknown." if is_unproven else ""
+    return f"{cause.status}: {cause.title}: {cause.text}{remark}"
+
+
+def _entry(difference: Difference) -> dict[str, str]:
+    entry = asdict(difference)
+    if rule := rule_of(difference.name):
+        entry |= {"rule": rule.statement, "source": rule.url}
+        entry |= {"evidence": rule.evidence, "recording": rule.recording}
+    return entry
 
 
 def _overview(results: Sequence[Result]) -> tuple[Status, str]:
@@ -142,7 +143,7 @@ def _overview(results: Sequence[Result]) -> tuple[Status, str]:
     briefs = dict.fromkeys(one.evidence.brief for one in results if one.evidence.brief)
     is_uniform = len({one.status for one in results}) == 1
     text = ", ".join(briefs) if briefs and is_uniform else tally(results)
-    return min(results, key=_urgency).status, text
+    return min(results, key=lambda one: one.status.rank).status, text
 
 
 def _with_code(text: str) -> Markup:
@@ -160,6 +161,7 @@ def _page(run: Run) -> str:
     environment.filters.update(
         cell=format_cell, is_numeric=is_numeric, overview=_overview, tally=tally, code=_with_code
     )
+    environment.globals.update(rule_of=rule_of)
     package = files("rucket_platform")
     shared, style, template = (
         package.joinpath(name).read_text(encoding="utf-8")

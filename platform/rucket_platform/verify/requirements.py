@@ -19,7 +19,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TargetError, UnreadableFile
-from rucket_platform.s3model.model.rules import rule_of
+from rucket_platform.s3model.model.rules import harm_rank, rule_of
 from rucket_platform.settings_file.text_file import read_toml
 from rucket_platform.verify.results import Area, Evidence, Status
 
@@ -87,11 +87,19 @@ class Requirements:
         rule = rule_of(name)
         return Status.WARNING if rule and rule.evidence == "none" else Status.FAILED
 
+    def urgency(self, name: str) -> tuple[int, int, str]:
+        """Return a key that sorts the worst difference first."""
+        return self.status_of(name).rank, harm_rank(name), name
+
     def apply(self, check: Check, evidence: Evidence) -> Evidence:
         """Return the outcome of a check. A check's own name takes precedence over its area."""
         is_required = _find(self.required, check.name) or (
             _find(self.required, check.area) and not self.accepts(check.name)
         )
+        differences = (
+            replace(one, status=self.status_of(one.name)) for one in evidence.differences
+        )
+        evidence = replace(evidence, differences=tuple(differences))
         if evidence.status is not Status.FAILED:
             if not is_required or evidence.status in {Status.PASSED, Status.UNCHECKED}:
                 return evidence
@@ -105,10 +113,11 @@ class Requirements:
         if entries:
             reasons = " ".join(dict.fromkeys(filter(None, map(self.accepted.get, entries))))
             text = f"{evidence.text} Accepted because: {reasons}" if reasons else evidence.text
-            return replace(evidence, text=text, status=Status.ACCEPTED)
+            accepted = tuple(replace(one, status=Status.ACCEPTED) for one in evidence.differences)
+            return replace(evidence, text=text, status=Status.ACCEPTED, differences=accepted)
         if remaining:
             text = f"{evidence.text} Differences: {', '.join(remaining)}."
-            status = min(map(self.status_of, remaining), key=list(Status).index)
+            status = min((one.status for one in evidence.differences), key=lambda one: one.rank)
             return replace(evidence, text=text, status=status)
         return evidence
 

@@ -42,6 +42,11 @@ class Status(StrEnum):
     NOT_APPLICABLE = "not applicable"
 
     @property
+    def rank(self) -> int:
+        """The position in the order of urgency, where 0 is the most urgent."""
+        return list(Status).index(self)
+
+    @property
     def needs_attention(self) -> bool:
         """Whether the summary lists checks with this outcome."""
         return self not in {Status.PASSED, Status.NOT_APPLICABLE}
@@ -49,10 +54,17 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One way in which a store differs from S3. A requirements file can accept it by name."""
+    """One way in which a store differs from S3. A requirements file can accept it by name.
+
+    Attributes:
+        script: The file in the report folder that reproduces the difference, if there is one.
+        status: The outcome, which `Requirements.apply` decides.
+    """
 
     name: str
     text: str
+    script: str = ""
+    status: Status = Status.FAILED
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +75,7 @@ class Evidence:
         brief: A few words for the report's overview.
         files: Additional files for the report folder, by name.
         differences: All reasons for a failure, if the check can name them.
+        is_unfinished: Whether the time ran out before the check had finished.
     """
 
     text: str
@@ -71,6 +84,7 @@ class Evidence:
     table: Table | None = None
     files: Mapping[str, bytes] = field(default_factory=dict)
     differences: tuple[Difference, ...] = ()
+    is_unfinished: bool = False
 
 
 @dataclass(frozen=True, slots=True)

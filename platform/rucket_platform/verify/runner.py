@@ -105,9 +105,11 @@ class Runner:
             if is_interrupted:
                 return Evidence("The run was interrupted.", Status.UNCHECKED)
             if check not in started_s:
-                return Evidence("Earlier checks used up the time.", Status.UNCHECKED)
-            waited_s = time.monotonic() - started_s[check]
-            return Evidence(f"The check timed out after {waited_s:.0f} s.", check.on_timeout)
+                text = "Earlier checks used up the time."
+                return Evidence(text, Status.UNCHECKED, is_unfinished=True)
+            text = f"The check timed out after {time.monotonic() - started_s[check]:.0f} s."
+            is_fault = check.on_timeout is Status.FAILED
+            return Evidence(text, check.on_timeout, is_unfinished=not is_fault)
 
         is_interrupted = True
         try:

@@ -6,11 +6,10 @@ import math
 import threading
 import time
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket_platform.reports.content import Table
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.client import Client
 from rucket_platform.s3model.model.state import Bucket
@@ -177,9 +176,20 @@ class S3Checks:
         return self._evidence(outcome)
 
     def _evidence(self, outcome: Outcome) -> Evidence:
+        progress = self._progress_of(outcome)
+        if not outcome.findings:
+            return progress
+        failure = replace(self._failure(outcome), is_unfinished=outcome.unfinished_count > 0)
+        worst = self._scratch.requirements.status_of(failure.differences[0].name)
+        if worst is Status.WARNING and progress.status in {Status.UNCHECKED, Status.NOT_SUPPORTED}:
+            # A warning must not hide that requests were denied or are not implemented.
+            return replace(progress, files=failure.files, differences=failure.differences)
+        return failure
+
+    @staticmethod
+    def _progress_of(outcome: Outcome) -> Evidence:
+        """Return the outcome of a check apart from its differences."""
         matched = f"{outcome.request_count:,} responses matched the model of S3."
-        if outcome.findings:
-            return self._failure(outcome)
         if outcome.obstacles:
             return Evidence(outcome.obstacles[0], Status.UNCHECKED)
         if outcome.unsupported:
@@ -189,12 +199,14 @@ class S3Checks:
                 f"{matched} The time ran out before {outcome.unfinished_count} of "
                 f"{outcome.program_count} sequences had finished. Raise --timeout-s."
             )
-            return Evidence(text, Status.WARNING if outcome.request_count else Status.UNCHECKED)
+            status = Status.WARNING if outcome.request_count else Status.UNCHECKED
+            return Evidence(text, status, is_unfinished=True)
         return Evidence(matched)
 
     def _failure(self, outcome: Outcome) -> Evidence:
         deadline_s = self._start_shrinking()
-        found = [finding.difference for _, finding in sorted(outcome.findings.items())]
+        names = sorted(outcome.findings, key=self._scratch.requirements.urgency)
+        found = [outcome.findings[name].difference for name in names]
         files = {}
         for number, difference in enumerate(found):
             with self._lock:
@@ -207,13 +219,10 @@ class S3Checks:
                     share_s = (deadline_s - now_s) / (len(found) - number)
                     finding = self._campaign.shrink(finding, now_s + share_s)
                 files[file_name(difference)] = script(finding).encode()
-        rows = tuple((one.name, one.text, file_name(one)) for one in found)
-        status_of = self._scratch.requirements.status_of
-        first = min(found, key=lambda difference: list(Status).index(status_of(difference.name)))
+        first = found[0]
         return Evidence(
             f"{first.text} `{file_name(first)}` in the report's folder reproduces this.",
             Status.FAILED,
-            table=Table("", ("Difference", "Example", "Script"), rows),
             files=files,
-            differences=tuple(Difference(one.name, one.text) for one in found),
+            differences=tuple(Difference(one.name, one.text, file_name(one)) for one in found),
         )

@@ -35,6 +35,11 @@ class Rule(NamedTuple):
         """The address of the page or else of the recordings. It is empty without evidence."""
         if self.page:
             return f"https://docs.aws.amazon.com/AmazonS3/latest/{self.page}.html"
+        return self.recording_url
+
+    @property
+    def recording_url(self) -> str:
+        """The address of the recording, if there is one."""
         return RECORDINGS_URL if self.recording.startswith("test_") else self.recording
 
     @property
@@ -255,6 +260,24 @@ _RECORDINGS = {
     "object-size": "test_multipart_size_validation",
     "bucket-not-empty": "test_delete_versioned_bucket_with_objects",
 }
+# Rules in descending order of harm. All other rules guard access or retention, and are the worst.
+_HARM_TIERS = (
+    # Data is lost, wrong or hidden.
+    """content range part-read missing-key missing-version missing-bucket incomplete-body
+    content-md5 wrong-checksum if-none-match if-match if-match-missing-key delete-if-match
+    copy-condition read-if-match read-if-unmodified read-if-none-match read-if-modified list-keys
+    list-prefixes list-paging list-versions version-id delete-marker invalid-part part-order
+    copy-range object-size bucket-not-empty key-names content-encoding""".split(),
+    # A request fails, or a property of an object is wrong.
+    """refused server-error malformed-response metadata headers tags etag checksum last-modified
+    list-fields list-uploads list-parts list-buckets batch-result upload-id missing-upload
+    missing-part unsatisfiable-range marker-read attributes response-overrides versioning-status
+    etag-lists metadata-symbols metadata-values""".split(),
+    # Few programs notice the difference.
+    """status key-length default-type metadata-size redirect storage-class tag-count self-copy
+    batch-size tag-limits null-version repeated-delete-marker list-owner list-echo upload-order
+    part-number part-size""".split(),
+)
 # These rules usually concern the whole store, so their differences do not name an operation.
 GENERAL_RULES = frozenset({"clock-skew", "default-type", "future-date", "null-version", "redirect"})
 # The rules that a program with unusual input reports under its alias.
@@ -285,3 +308,11 @@ RULES = {
 def rule_of(difference_name: str) -> Rule | None:
     """Return the rule that a difference breaks, or None if the model did not report it."""
     return RULES.get(difference_name.partition("/")[0])
+
+
+def harm_rank(difference_name: str) -> int:
+    """Return 0 for the most harmful differences, and higher numbers for less harmful ones."""
+    if difference_name.endswith("/error-code"):
+        return len(_HARM_TIERS) + 1
+    rule = difference_name.partition("/")[0]
+    return next((rank for rank, rules in enumerate(_HARM_TIERS, 1) if rule in rules), 0)

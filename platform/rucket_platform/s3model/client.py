@@ -20,19 +20,17 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote_plus, urlencode
 
-from botocore.awsrequest import AWSPreparedRequest, HeadersDict
+from botocore.awsrequest import AWSPreparedRequest
 from botocore.credentials import Credentials
-from botocore.exceptions import BotoCoreError, ReadTimeoutError
-from botocore.httpsession import URLLib3Session
 from botocore.parsers import ResponseParserError, ResponseParserFactory
 from botocore.serialize import create_serializer
 from botocore.session import Session
 
-from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.retries import may_have_applied
 from rucket_platform.s3model import signing
 from rucket_platform.s3model.model.content import checksum_of
 from rucket_platform.s3model.model.exchange import Response
+from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
@@ -61,7 +59,7 @@ class _Slots:
 
     def __init__(self, slot_count: int) -> None:
         self._slot_count = self._free_count = slot_count
-        self._waiting: deque[threading.Event] = deque()
+        self._waiting: deque[threading.Lock] = deque()
         self._lock = threading.Lock()
 
     @property
@@ -73,13 +71,15 @@ class _Slots:
             if self._free_count:
                 self._free_count -= 1
                 return
-            self._waiting.append(turn := threading.Event())
-        turn.wait()
+            # A plain lock wakes its thread with much less work than an event.
+            self._waiting.append(turn := threading.Lock())
+            turn.acquire()
+        turn.acquire()
 
     def __exit__(self, *_: object) -> None:
         with self._lock:
             if self._waiting:
-                self._waiting.popleft().set()
+                self._waiting.popleft().release()
             else:
                 self._free_count += 1
 
@@ -104,7 +104,7 @@ class Client:
         self.is_amazon = False
         self._retries = retries
         self._stopping = stopping
-        self._sessions = [(one, _session(one)) for one in connections]
+        self._sessions = [(one, Transport(one, _TIMEOUT_S)) for one in connections]
         self._turns = cycle(self._sessions)
         self._slots = _Slots(_CONNECTION_COUNT)
         self._service = _service()
@@ -158,12 +158,11 @@ class Client:
         operation = self._service.operation_model(call.operation)
         request = self._request(connection, bucket, call, operation)
         try:
-            reply = session.send(request)
-        except BotoCoreError as error:
-            problem = "timeout" if isinstance(error, ReadTimeoutError) else str(error)[:200]
+            status, headers, body = session.send(request)
+        except NoResponse as error:
+            problem = str(error)[:200]
             return Response(0, problem=re.sub(r"\?\S*", "", problem))  # A query may hold a token.
-        headers = {name.lower(): value for name, value in reply.headers.items()}
-        status, body, length = reply.status_code, reply.content, headers.get("content-length")
+        length = headers.get("content-length")
         has_body = request.method != "HEAD" and status not in {204, 304}
         if has_body and length not in {None, str(len(body))}:
             return Response(0, problem=f"the body has {len(body)} of {length} bytes")
@@ -222,7 +221,8 @@ class Client:
 
     def _parse(self, operation: Any, status: int, headers: dict[str, str], body: bytes) -> Any:
         # The model compares Expires as text.
-        known = HeadersDict({name: value for name, value in headers.items() if name != "expires"})
+        known = _Headers(headers)
+        known.pop("expires", None)
         if not _HTTP_DATE.fullmatch(modified := headers.get("last-modified", "")) and modified:
             raise ValueError(f"Last-Modified is {modified!r}, which is not an HTTP date")
         is_content = operation.name == "GetObject" and status < HTTPStatus.MULTIPLE_CHOICES
@@ -241,11 +241,16 @@ class Client:
         return fields
 
 
-def _session(connection: Connection) -> URLLib3Session:
-    verify: Any = ca_file_for(connection.authority) or True
-    return URLLib3Session(
-        verify, connection.proxies, timeout=_TIMEOUT_S, max_pool_connections=_CONNECTION_COUNT
-    )
+class _Headers(dict[str, str]):
+    """Lowercase headers that botocore's parser can look up in any case, faster than its own."""
+
+    def __contains__(self, name: Any) -> bool:
+        return dict.__contains__(self, name.lower())
+
+    def __missing__(self, name: str) -> str:
+        if name not in self:
+            raise KeyError(name)
+        return self[name.lower()]
 
 
 def _parse_time(text: str) -> datetime:

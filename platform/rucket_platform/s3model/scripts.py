@@ -42,7 +42,10 @@ def call(method, **parameters):
 
 
 def data(seed, size):
-    return random.Random(seed).randbytes(size)
+    generator = random.Random(seed)
+    block = generator.randbytes(min(size, 2**18))
+    tables = (bytes(generator.sample(range(256), 256)) for _ in range((size - 1) // 2**18))
+    return b"".join([block, *map(block.translate, tables)])[:size]
 """
 _SIGNED = '''def signed(way, flaw=""):
     """Return a client that signs in a way that boto3 does not offer."""

@@ -10,6 +10,7 @@ has not expired, and "filename", "status-200" and "status-201" use optional feat
 from __future__ import annotations
 
 import base64
+import functools
 import hashlib
 import hmac
 import json
@@ -21,7 +22,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-IMPORTS = """import base64, hashlib, hmac, json, zlib
+IMPORTS = """import base64, functools, hashlib, hmac, json, zlib
 from datetime import datetime, timedelta
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit"""
 
@@ -45,10 +46,18 @@ class Signer:
 
     def sign(self, text: str) -> str:
         """Return the signature of a string."""
-        key = f"AWS4{self.secret}".encode()
-        for part in (*self.scope.split("/"), text):
+        key = self.signing_key(self.secret, self.scope)
+        signature = hmac.new(key, text.encode(), "sha256").hexdigest()
+        return "" if self.flaw == "short-signature" else signature
+
+    @staticmethod
+    @functools.lru_cache
+    def signing_key(secret: str, scope: str) -> bytes:
+        """Return the key of a day, which takes more time to derive than a signature."""
+        key = f"AWS4{secret}".encode()
+        for part in scope.split("/"):
             key = hmac.digest(key, part.encode(), "sha256")
-        return "" if self.flaw == "short-signature" else key.hex()
+        return key
 
     def sign_request(self, request: Any, names: list[str], payload: str) -> str:
         """Return the signature of a request, or of a request that differs by the flaw."""

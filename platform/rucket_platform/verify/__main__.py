@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import sys
 import time
 from contextlib import suppress
@@ -32,11 +33,18 @@ if TYPE_CHECKING:
     from rucket_platform.verify.results import Result
 
 _TIMEOUT_S_MAX = 24 * 60 * 60
+_COLLECTOR_THRESHOLD = 50_000
 
 
 def main(arguments: list[str] | None = None) -> int:
     """Return 0 if the deployment passed, 1 if a check failed, or 2 if a check could not run."""
-    return run_command(_parser(), arguments)
+    thresholds = gc.get_threshold()
+    # The model keeps every response, so frequent collections would find almost nothing.
+    gc.set_threshold(_COLLECTOR_THRESHOLD)
+    try:
+        return run_command(_parser(), arguments)
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 def _verify(given: argparse.Namespace) -> int:

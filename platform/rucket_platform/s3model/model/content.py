@@ -24,7 +24,11 @@ ALGORITHMS: dict[str, Callable[[bytes], bytes]] = {
 
 def data(seed: int, size: int) -> bytes:
     """Return reproducible bytes in which no block repeats."""
-    return random.Random(seed).randbytes(size)
+    generator = random.Random(seed)
+    block = generator.randbytes(min(size, 2**18))
+    # Substituting the bytes of one block is several times faster than generating more blocks.
+    tables = (bytes(generator.sample(range(256), 256)) for _ in range((size - 1) // 2**18))
+    return b"".join([block, *map(block.translate, tables)])[:size]
 
 
 class Content(NamedTuple):

@@ -79,6 +79,7 @@ nav:
           - guides/load-tests.md
           - guides/conformance.md
           - guides/s3-model.md
+          - guides/protections.md
           - guides/chaos.md
           - guides/testing-with-rucket.md
       - Use:

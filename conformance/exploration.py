@@ -9,6 +9,7 @@ import threading
 import time
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -37,24 +38,33 @@ from rucket_platform.reports.page import html
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.campaign import Outcome as Findings
 from rucket_platform.s3model.client import Client, Stopped
+from rucket_platform.s3model.guards import COMPLIANCE_S
 from rucket_platform.s3model.model.rules import RULES
 from rucket_platform.s3model.model.state import Bucket
-from rucket_platform.s3model.random_programs import random_program
+from rucket_platform.s3model.protections import PROTECTIONS, RETENTION_EXPIRY, SECOND_ACCOUNT
+from rucket_platform.s3model.random_programs import random_program, random_protected_program
 from rucket_platform.s3model.scripts import file_name, script
 from rucket_platform.s3model.selection import FEATURES
 from rucket_platform.s3model.steps import Needs
-from rucket_platform.targets.cleanup import creating_bucket, remove_bucket, remove_prefix
+from rucket_platform.targets.cleanup import (
+    creating_bucket,
+    remove_bucket,
+    remove_prefix,
+    remove_protected_bucket,
+)
 from rucket_platform.targets.selection import add_options, selected_target
 from rucket_platform.targets.versioning import enable_versioning
 from rucket_platform.tools.progress import Progress
 from rucket_platform.verify.existing_bucket import ExistingBucket
+from rucket_platform.verify.protection_options import add_protection_options, means_of
 from rucket_platform.verify.requirements import Requirements, read_requirements
 from rucket_platform.verify.results import CheckEnded, Status
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterable
+    from collections.abc import Sequence
 
+    from rucket_platform.s3model.sites import Means
     from rucket_platform.s3model.steps import Program
     from rucket_platform.targets.target import Target
 
@@ -90,11 +100,16 @@ def add_command(parser: argparse.ArgumentParser) -> None:
         help="the requirements file of `verify`, whose accepted differences do not fail the run",
     )
     add("--report", metavar="DIR", type=Path, default=Path("dist/exploration"))
+    add_protection_options(parser)
     add_options(parser)
 
 
 class _NoVersioning(Exception):
     """The store or the user's bucket has no versioning."""
+
+
+class _NoObjectLock(Exception):
+    """The store refuses to create a bucket with Object Lock."""
 
 
 class _Exploration:
@@ -108,20 +123,24 @@ class _Exploration:
         progress: Progress,
     ) -> None:
         self.total = Findings()
+        self.means = means_of(options)
         self._target = target
         self._options = options
         self._requirements = requirements
         self._progress = progress
         self._retries = Retries()
         self._has_versioning = True
+        self._has_lock: bool | None = None
 
-    def run_round(self, programs: Iterable[Program]) -> None:
+    def run_round(self, programs: Sequence[Program]) -> None:
         """Run programs, read their objects again, and shrink the differences that are new."""
         target, stopping, allocating = self._target, threading.Event(), threading.Lock()
         connections = [target.connection(endpoint=url) for url in target.endpoints]
         with ExitStack() as cleanup:
             s3 = cleanup.enter_context(closing(retrying_client(connections[0], self._retries)))
-            client = cleanup.enter_context(closing(Client(connections, self._retries, stopping)))
+            client = cleanup.enter_context(
+                closing(Client(connections, self._retries, stopping, self.means))
+            )
 
             def allocate(needs: Needs) -> Bucket:
                 with allocating:
@@ -134,6 +153,10 @@ class _Exploration:
                 if self._has_versioning:
                     with suppress(_NoVersioning):
                         campaign.place(Needs.VERSIONED)
+                if self._has_lock is None and any(one.needs is Needs.LOCKED for one in programs):
+                    self._has_lock = False
+                    with suppress(_NoObjectLock):
+                        self._has_lock = not self._options.bucket and bool(allocate(Needs.LOCKED))
                 usable = [one for one in programs if self._can_run(one.needs)]
                 for outcome in (campaign.run(usable), campaign.revisit()):
                     self._record(campaign, outcome)
@@ -145,8 +168,8 @@ class _Exploration:
                         cleanup.close()
 
     def _can_run(self, needs: Needs) -> bool:
-        if needs is Needs.EXCLUSIVE:
-            return not self._options.bucket
+        if needs.is_exclusive:
+            return not self._options.bucket and (needs is not Needs.LOCKED or bool(self._has_lock))
         return needs is not Needs.VERSIONED or self._has_versioning
 
     def _record(self, campaign: Campaign, outcome: Findings) -> None:
@@ -174,13 +197,23 @@ class _Exploration:
                     existing.name, existing.prefix, existing.versioning(s3), is_own=False
                 )
             else:
+                lock = {"ObjectLockEnabledForBucket": True} if needs is Needs.LOCKED else {}
                 with creating_bucket(connection, name, self._progress):
-                    s3.create_bucket(Bucket=name, **bucket_location(connection.s3_region))
-                cleanup.callback(remove_bucket, connection, name, self._progress)
+                    s3.create_bucket(Bucket=name, **lock, **bucket_location(connection.s3_region))
+                remove = partial(remove_protected_bucket, timeout_s=2 * COMPLIANCE_S)
+                cleanup.callback(
+                    remove if needs.is_protected else remove_bucket,
+                    connection,
+                    name,
+                    self._progress,
+                )
                 bucket = Bucket(name)
                 if needs is Needs.VERSIONED and _try_versioning(s3, name):
                     bucket.versioning = "Enabled"
         except (BotoCoreError, ClientError, CheckEnded) as error:
+            if needs is Needs.LOCKED and isinstance(error, ClientError) and not self._has_lock:
+                self.total.unsupported.append(f"A bucket with Object Lock was refused: {error}")
+                raise _NoObjectLock from None
             advice = "" if self._options.bucket else " To use an existing bucket, pass --bucket."
             raise TargetError(f"cannot prepare a bucket: {error}.{advice}") from error
         if needs is Needs.VERSIONED and bucket.versioning != "Enabled":
@@ -204,13 +237,22 @@ def _try_versioning(s3: Any, bucket: str) -> bool:
 
 
 def _random_programs(first_seed: int) -> list[Program]:
-    kinds = [Needs.EXCLUSIVE, *[Needs.ANY, Needs.VERSIONED] * _PROGRAMS_PER_ROUND]
+    cycle = [Needs.ANY, Needs.VERSIONED, Needs.PROTECTED]
+    kinds = [Needs.EXCLUSIVE, *cycle * _PROGRAMS_PER_ROUND]
     return [
-        random_program(
+        random_protected_program(first_seed + number, _PROGRAM_LENGTH)
+        if needs.is_protected
+        else random_program(
             first_seed + number, _PROGRAM_LENGTH, needs, has_large_objects=number % 5 == 1
         )
         for number, needs in enumerate(kinds[:_PROGRAMS_PER_ROUND])
     ]
+
+
+def _fixed_programs(means: Means) -> list[Program]:
+    features = [*PROTECTIONS, *FEATURES]
+    features += [SECOND_ACCOUNT] * bool(means.second) + [RETENTION_EXPIRY] * means.may_wait
+    return [program for feature in features for program in feature.programs()]
 
 
 def _explore(options: argparse.Namespace) -> int:
@@ -229,8 +271,7 @@ def _explore(options: argparse.Namespace) -> int:
         try:
             if not options.random_only:
                 with progress.step("running the fixed sequences", typical_duration="20 s"):
-                    programs = (one for feature in FEATURES for one in feature.programs())
-                    exploration.run_round(programs)
+                    exploration.run_round(_fixed_programs(exploration.means))
             title, deadline_s = f"exploring from seed {seed}", time.monotonic() + options.duration_s
             with progress.step(title, typical_duration=f"{options.duration_s} s") as show:
                 while seed == first_seed or time.monotonic() < deadline_s:

@@ -50,7 +50,7 @@ def test_a_healthy_stack_passes_and_each_fault_is_named(project):
     project.kill_node("eu", follower)
     us._request("POST", "/jobs/region-replication", {"paused": True})
 
-    code, output = verify(project, "--certificate-days", "400")
+    code, output = verify(project, "--certificate-days", "400", "--skip", "Protections")
 
     assert code == 1, output
     assert f"failed: {follower} (eu)" in output

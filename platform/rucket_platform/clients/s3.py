@@ -102,6 +102,11 @@ class Buckets:
         if retries is not None:
             retries.attach(self._client)
 
+    @property
+    def client(self) -> S3Client:
+        """The client that sends the requests."""
+        return self._client
+
     def __enter__(self) -> Self:
         return self
 

@@ -6,6 +6,9 @@ client           sends the requests, and retries those that are safe to repeat
 steps            programs, which are sequences of requests that refer to the model's state
 ways             the ways of writing and reading an object
 selection        the fixed programs that `rucketctl verify` runs
+guards           the steps that set protections, and the ways of getting past them
+protections      the fixed programs that check protections
+sites            finds out whether a store has virtual-hosted addresses and a second account
 random_programs  generates programs from a seed
 execution        runs one program against the store and the model
 shrinking        reduces a program that shows a difference

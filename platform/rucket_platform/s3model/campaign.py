@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 import threading
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING
 
+from rucket_platform.s3model import sites
+from rucket_platform.s3model.client import Stopped
 from rucket_platform.s3model.execution import Execution, in_parallel
-from rucket_platform.s3model.model.state import Bucket
+from rucket_platform.s3model.model.state import Bucket, Site
 from rucket_platform.s3model.shrinking import shrink
-from rucket_platform.s3model.steps import Needs
+from rucket_platform.s3model.steps import Needs, Step, Together
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Container, Iterable, Sequence
 
     from rucket_platform.s3model.client import Client
     from rucket_platform.s3model.execution import Finding
@@ -24,7 +28,7 @@ _WIDTH = 8
 _ATTEMPTS_MAX = 6
 _SAME_FAILURES_MAX = 3
 # Amazon's default quota was 100 buckets for many years.
-_SHRINKING_BUCKETS_MAX = 8
+_SHRINKING_BUCKETS_MAX = 16
 
 
 @dataclass(slots=True)
@@ -56,7 +60,7 @@ class Campaign:
 
     Args:
         allocate: Returns a new bucket or prefix without objects, which the caller removes later.
-            It is called once for `ANY` and `VERSIONED`, and for every `EXCLUSIVE` program.
+            It is called once for `ANY` and `VERSIONED`, and for every other program.
         deadline_s: Returns the monotonic time after which no request is sent.
     """
 
@@ -71,6 +75,7 @@ class Campaign:
         self._places: dict[Needs, Bucket | Exception] = {}
         self._shrinking_buckets = count()
         self._finished: list[Execution] = []
+        self._site: Site | None = None
 
     @property
     def finished_s(self) -> float | None:
@@ -88,7 +93,7 @@ class Campaign:
         outcome, lock, is_over = Outcome(), threading.Lock(), threading.Event()
 
         def run_one(program: Program) -> None:
-            for execution in self._attempts(
+            for execution in self._settled_attempts(
                 program, lambda: 0 if is_over.is_set() else self._deadline_s()
             ):
                 with lock:
@@ -118,18 +123,41 @@ class Campaign:
         """Reduce a finding until the monotonic time `deadline_s`."""
 
         def replay(actions: Sequence[Action]) -> Finding | None:
-            is_exclusive = finding.program.needs is Needs.EXCLUSIVE
+            is_exclusive = finding.program.needs.is_exclusive
             if is_exclusive and next(self._shrinking_buckets) >= _SHRINKING_BUCKETS_MAX:
                 return None
             execution = self._execution(replace(finding.program, actions=actions))
             execution.run(actions, lambda: deadline_s)
             if (failed := execution.failed_write) is not None:
                 execution.findings.setdefault(failed.difference.name, failed)
-            return execution.findings.get(finding.difference.name)
+            # The difference is already confirmed, so the replay need not wait for settings.
+            name = finding.difference.name
+            return execution.findings.get(name) or execution.doubts.get(name, (0, None))[1]
 
         return shrink(finding, replay, deadline_s)
 
-    def _attempts(self, program: Program, deadline_s: Callable[[], float]) -> list[Execution]:
+    def _settled_attempts(
+        self, program: Program, deadline_s: Callable[[], float]
+    ) -> list[Execution]:
+        """Run a program, and repeat it if a difference may be due to a recent change of settings.
+
+        The second run waits after the changes that preceded the differences. If other differences
+        are then in doubt, the third run waits after every change.
+        """
+        executions = self._attempts(program, deadline_s)
+        for is_last in (False, True):
+            last, known = executions[-1], {name for one in executions for name in one.findings}
+            changes = {change for name, (change, _) in last.doubts.items() if name not in known}
+            if not changes or last.is_out_of_time:
+                break
+            executions += self._attempts(
+                program, deadline_s, range(sys.maxsize) if is_last else changes
+            )
+        return executions
+
+    def _attempts(
+        self, program: Program, deadline_s: Callable[[], float], settled: Container[int] = ()
+    ) -> list[Execution]:
         """Run a program, and start again if a write fails with an uncertain result."""
         if program.needs is Needs.TEMPORARY and not self.place(Needs.ANY).is_own:
             return []
@@ -137,6 +165,7 @@ class Campaign:
         positions: list[int] = []
         while len(executions) < _ATTEMPTS_MAX:
             executions.append(execution := self._execution(program))
+            execution.settled = settled
             execution.run(program.actions, deadline_s)
             if (failed := execution.failed_write) is None:
                 return executions
@@ -154,11 +183,29 @@ class Campaign:
 
     def _execution(self, program: Program) -> Execution:
         number = next(self._numbers)
+        if program.needs.is_protected:
+            return Execution(self.client, self._protected_buckets(program), program, number)
         if program.needs is Needs.EXCLUSIVE:
             return Execution(self.client, self._allocate(program.needs), program, number)
         place = self.place(Needs.VERSIONED if program.needs is Needs.VERSIONED else Needs.ANY)
         bucket = Bucket(place.name, f"{place.prefix}{number}/", place.versioning, place.is_own)
         return Execution(self.client, bucket, program, number)
+
+    def _protected_buckets(self, program: Program) -> Bucket:
+        """Return a new bucket, with a neighbor if the program uses one."""
+        buckets = [self._allocate(program.needs)]
+        groups = (one.steps if isinstance(one, Together) else [one] for one in program.actions)
+        if any(isinstance(one, Step) and one.is_elsewhere for group in groups for one in group):
+            buckets.append(self._allocate(Needs.PROTECTED))
+            buckets[0].neighbor, buckets[1].neighbor = buckets[1], buckets[0]
+        if program.needs is Needs.LOCKED:
+            buckets[0].versioning, buckets[0].settings.has_lock = "Enabled", True
+        with self._locks[Needs.PROTECTED], suppress(Stopped):
+            if self._site is None:
+                self._site = sites.discover(self.client, buckets[0].name, self._deadline_s())
+        for bucket in buckets:
+            bucket.is_protected, bucket.site = True, self._site or Site()
+        return buckets[0]
 
     def place(self, needs: Needs) -> Bucket:
         """Return the bucket and prefix that all programs with these needs share."""

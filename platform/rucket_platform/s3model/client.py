@@ -30,6 +30,7 @@ from rucket_platform.clients.retries import may_have_applied
 from rucket_platform.s3model import signing
 from rucket_platform.s3model.model.content import checksum_of
 from rucket_platform.s3model.model.exchange import Response
+from rucket_platform.s3model.sites import Means
 from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.wait import poll
 
@@ -98,8 +99,14 @@ class Client:
     """
 
     def __init__(
-        self, connections: Sequence[Connection], retries: Retries, stopping: threading.Event
+        self,
+        connections: Sequence[Connection],
+        retries: Retries,
+        stopping: threading.Event,
+        means: Means | None = None,
     ) -> None:
+        self.endpoints = [one.endpoint for one in connections]
+        self.means = means or Means()
         self.region = connections[0].s3_region
         self.is_amazon = False
         self._retries = retries
@@ -113,6 +120,10 @@ class Client:
         factory.set_parser_defaults(timestamp_parser=_parse_time)
         self._parser: Any = factory.create_parser("rest-xml")
         self._clock_offset = timedelta()
+
+    def now(self) -> datetime:
+        """Return the server's time, as its latest response implies it."""
+        return datetime.now(UTC) + self._clock_offset
 
     def stop(self) -> None:
         """Send no more requests, and wait until those in flight have ended or timed out."""
@@ -155,7 +166,7 @@ class Client:
 
     def _attempt(self, bucket: str, call: Call) -> Response:
         connection, session = next(self._turns)
-        operation = self._service.operation_model(call.operation)
+        operation = self._service.operation_model(call.boto3_operation)
         request = self._request(connection, bucket, call, operation)
         try:
             status, headers, body = session.send(request)
@@ -189,14 +200,16 @@ class Client:
         return Response(status, code, fields, 0, time.monotonic(), server_time, problem)
 
     def _request(self, connection: Connection, bucket: str, call: Call, operation: Any) -> Any:
-        parameters = {**call.parameters, "Bucket": bucket}
+        parameters = {"Bucket": bucket, **call.parameters}
+        extras = {name: parameters.pop(name) for name in signing.EXTRAS & parameters.keys()}
         if call.operation == "ListBuckets":
             del parameters["Bucket"]
         if "Body" in parameters:
             parameters["Body"] = parameters["Body"].body
         if source := parameters.get("CopySource"):
             version = f"?versionId={source['VersionId']}" if "VersionId" in source else ""
-            parameters["CopySource"] = quote(f"{bucket}/{source['Key']}") + version
+            origin = source.get("Bucket", parameters["Bucket"])
+            parameters["CopySource"] = quote(f"{origin}/{source['Key']}") + version
         if call.operation in ENCODED_LISTINGS and call.via != "unencoded":
             parameters["EncodingType"] = "url"
         parts = self._serializer.serialize_to_request(parameters, operation)
@@ -207,16 +220,15 @@ class Client:
         )
         if parts["query_string"]:
             url += "&?"["?" not in url] + urlencode(parts["query_string"], quote_via=quote)
-        if call.operation in {"DeleteObjects", "PutObjectTagging", "PutBucketVersioning"}:
+        if operation.http_checksum.get("requestChecksumRequired"):
+            body = body.encode() if isinstance(body, str) else body
             headers["Content-MD5"] = checksum_of("MD5", body)
         request = AWSPreparedRequest(parts["method"], url, headers, body, stream_output=False)
-        keys = Credentials(
-            connection.access_key_id, connection.secret_access_key, connection.session_token
-        )
+        key = self.means.second if self.means.second and call.caller == "second" else connection
+        keys = Credentials(key.access_key_id, key.secret_access_key, key.session_token)
         # An expired URL must be expired by the server's clock.
-        now = datetime.now(UTC) + self._clock_offset
-        signer = signing.Signer(keys, self.region, now, call.flaw)
-        signing.prepare(request, signer, signing.WAYS[call.via][0])
+        signer = signing.Signer(keys, self.region, self.now(), call.flaw)
+        signing.prepare(request, signer, signing.WAYS[call.via][0], **extras)
         return request
 
     def _parse(self, operation: Any, status: int, headers: dict[str, str], body: bytes) -> Any:

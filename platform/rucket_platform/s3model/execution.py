@@ -12,7 +12,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rucket_platform.clients.retries import Cause, classify, may_have_applied
-from rucket_platform.s3model import model, ways
+from rucket_platform.s3model import guards, model, ways
 from rucket_platform.s3model.client import Stopped
 from rucket_platform.s3model.model.exchange import Call, Difference, Exchange, UnknownState
 from rucket_platform.s3model.model.rules import ALIASED_RULES
@@ -23,6 +23,7 @@ from rucket_platform.s3model.steps import (
     Step,
     Together,
     Unresolved,
+    elsewhere,
     incidental,
     resolve,
     step,
@@ -30,7 +31,7 @@ from rucket_platform.s3model.steps import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 
     from rucket_platform.s3model.client import Client
     from rucket_platform.s3model.model.exchange import Response
@@ -43,6 +44,7 @@ _BATCH_SIZE = 128
 _AUDITED_BYTES_MAX = 256 * 1024
 # AWS documents that a change of a bucket takes a while to reach all its servers.
 _PROPAGATION_S = 5
+_SETTINGS = ("Bucket", "PublicAccessBlock", "LockConfiguration")
 
 
 def in_parallel(functions: Sequence[Callable[[], _Value]], width: int) -> list[_Value]:
@@ -74,6 +76,7 @@ class Finding:
         actions: The actions that were performed, ending with the one that differed.
         trace: The requests and pauses, ending with the request that differed.
         versioning: The bucket's versioning status at the start.
+        buckets: The names of the program's bucket and of its other bucket, if it has one.
     """
 
     difference: Difference
@@ -81,6 +84,11 @@ class Finding:
     actions: Sequence[Step | Together | Pause]
     trace: Sequence[Exchange | Pause]
     versioning: str
+    buckets: Sequence[str] = ()
+
+
+class _Unsupported(Exception):
+    """A probe has shown that the store lacks the program's feature."""
 
 
 class _Uncertain(Exception):
@@ -93,7 +101,10 @@ class Execution:
 
     Attributes:
         number: Makes the bodies differ from those of other executions.
+        settled: The changes of a bucket's settings, by number, after which the execution waits.
         findings: The first finding for each name.
+        doubts: The differences that appeared before a change of the settings had to be in effect,
+            with the number of the change.
         unsupported: The program's own requests that the store does not implement.
         obstacles: Why requests could not be judged, such as throttling or missing permissions.
         failed_write: The write that failed with an uncertain result and ended the execution.
@@ -105,7 +116,9 @@ class Execution:
     bucket: Bucket
     program: Program
     number: int
+    settled: Container[int] = ()
     findings: dict[str, Finding] = field(default_factory=dict)
+    doubts: dict[str, tuple[int, Finding]] = field(default_factory=dict)
     unsupported: list[str] = field(default_factory=list)
     obstacles: list[str] = field(default_factory=list)
     failed_write: Finding | None = None
@@ -119,6 +132,7 @@ class Execution:
     _seeds: Iterator[int] = field(init=False)
     _versioning: str = field(init=False)
     _configured_s: float = field(default_factory=time.monotonic)
+    _change_count: int = 0
 
     def __post_init__(self) -> None:
         self._seeds, self._versioning = count(1000 * self.number), self.bucket.versioning
@@ -130,16 +144,19 @@ class Execution:
             self._record_pause(Pause(round(time.monotonic() - self.finished_s + 0.5)))
         try:
             for action in actions:
+                if self._change_count in self.settled and self._is_unsettled(time.monotonic()):
+                    self._pause(Pause(_PROPAGATION_S))
                 if isinstance(action, Pause):
-                    self._record_pause(action)
-                    time.sleep(max(0, min(action.duration_s, deadline_s() - time.monotonic())))
+                    self._pause(action)
                 elif isinstance(action, Audit):
-                    self._perform(incidental(self._audit()))
+                    self._perform(incidental(self._audit(self.bucket)))
+                    if neighbor := self.bucket.neighbor:
+                        self._perform(elsewhere(incidental(self._audit(neighbor))))
                 else:
                     self._perform(action.steps if isinstance(action, Together) else [action])
         except Stopped:
             self.is_intact, self.is_out_of_time = False, True
-        except (UnknownState, _Uncertain):
+        except (UnknownState, _Uncertain, _Unsupported):
             self.is_intact = False
         self.finished_s = time.monotonic()
 
@@ -148,16 +165,23 @@ class Execution:
 
         def actions() -> Iterator[Action]:
             yield from self.program.later
-            yield Together(incidental(self._for_open_uploads("AbortMultipartUpload")))
+            yield Together(incidental(self._for_open_uploads(self.bucket, "AbortMultipartUpload")))
 
         self.run(actions(), deadline_s)
+
+    def _pause(self, pause: Pause) -> None:
+        self._record_pause(pause)
+        time.sleep(max(0, min(pause.duration_s, self._deadline_s() - time.monotonic())))
+
+    def _is_unsettled(self, time_s: float) -> bool:
+        return time_s < self._configured_s + _PROPAGATION_S
 
     def _record_pause(self, pause: Pause) -> None:
         self._actions.append(pause)
         self._trace.append(pause)
 
-    def _audit(self) -> Iterator[Step]:
-        bucket, skipped = self.bucket, len(self.bucket.prefix)
+    def _audit(self, bucket: Bucket) -> Iterator[Step]:
+        skipped = len(bucket.prefix)
         yield step("ListObjectsV2")
         if bucket.versioning:
             yield step("ListObjectVersions")
@@ -174,17 +198,20 @@ class Execution:
                     continue
                 if bucket.has_tagging:
                     yield step("GetObjectTagging", name, **options)
+                if bucket.is_protected and not bucket.settings.has_lock:
+                    yield ways.head(name, flaw="anonymous", **options)
+                options |= guards.key_with_digest(version.protection.customer_key)
                 if len(version.content.body) > _AUDITED_BYTES_MAX:
                     yield ways.head(name, **options)
                     yield ways.get(name, Range="bytes=-70000", **options)
                 else:
                     yield ways.get(name, **options)
-        yield from self._for_open_uploads("ListParts")
+        yield from self._for_open_uploads(bucket, "ListParts")
         if bucket.uploads:
             yield step("ListMultipartUploads")
 
-    def _for_open_uploads(self, operation: str) -> Iterator[Step]:
-        uploads, skipped = self.bucket.uploads, len(self.bucket.prefix)
+    def _for_open_uploads(self, bucket: Bucket, operation: str) -> Iterator[Step]:
+        uploads, skipped = bucket.uploads, len(bucket.prefix)
         for key in dict.fromkeys(upload.key for upload in uploads):
             for index, upload in enumerate(one for one in uploads if one.key == key):
                 if upload.is_open:
@@ -197,7 +224,7 @@ class Execution:
             self._actions.append(Together(steps))
         for first in range(0, len(calls), _BATCH_SIZE):
             batch = calls[first : first + _BATCH_SIZE]
-            sends = [partial(self._send, call) for _, call in batch]
+            sends = [partial(self._send, one, call) for one, call in batch]
             # The 1,000 writes of a large listing need more connections to finish in time.
             responses = in_parallel(sends, _WIDTH * (1 + 3 * (len(calls) > _BATCH_SIZE)))
             for (one, call), response in zip(batch, responses, strict=True):
@@ -205,53 +232,66 @@ class Execution:
                     self._actions.append(one)
                 self._judge(one, call, response)
                 while one.paging != "first" and (following := self._next_page(call)):
-                    self._judge(one, following, self._send(following))
+                    self._judge(one, following, self._send(one, following))
 
     def _call(self, one: Step) -> Call | None:
-        scope = Scope(self.bucket, self.client.region, self._seeds)
+        bucket = self.bucket.neighbor if one.is_elsewhere else self.bucket
+        assert bucket is not None
+        scope = Scope(bucket, self.client.region, self._seeds, now=self.client.now())
+        if one.is_elsewhere:
+            scope.resolved["Bucket"] = bucket.name
         try:
             for name, value in one.parameters.items():
                 resolved = resolve(value, scope)
                 if resolved is not None and (name, resolved) != ("Prefix", ""):
                     scope.resolved[name] = resolved
-        except Unresolved:
+        except Unresolved as error:
+            if one.tolerance == "probe" and str(error):
+                self.unsupported.append(str(error))
+                raise _Unsupported from None
             return None
         call = Call(one.operation, scope.resolved, one.via, one.flaw)
         return self._next_page(call) if one.paging == "rest" else call
 
     def _next_page(self, call: Call) -> Call | None:
-        cursor = self.bucket.cursor
+        cursor = self.bucket.named(call.parameters).cursor
         if cursor is None or cursor.operation != call.operation:
             return None
         stale = ("VersionIdMarker", "UploadIdMarker")
         kept = {name: value for name, value in call.parameters.items() if name not in stale}
         return replace(call, parameters=kept | cursor.markers)
 
-    def _send(self, call: Call) -> Response:
+    def _send(self, one: Step, call: Call) -> Response:
         is_idempotent = call.operation.endswith(("Part", "PartCopy", "Tagging", "Versioning")) or (
             not self.bucket.versioning
             and call.operation in {"PutObject", "CopyObject", "DeleteObject", "DeleteObjects"}
             and not {"IfMatch", "IfNoneMatch"} & call.parameters.keys()
         )
-        is_repeatable = call.is_read or is_idempotent or call.flaw in model.access.FLAWS
+        is_refused = call.flaw in model.access.FLAWS and not (
+            call.caller and self.bucket.is_protected
+        )
+        is_repeatable = call.is_read or is_idempotent or is_refused
         while True:
             response = self.client.send(
                 self.bucket.name, call, is_repeatable=is_repeatable, deadline_s=self._deadline_s()
             )
-            if not self._may_be_propagating(call, response):
+            is_early = one.tolerance == "probe" and self._is_unsettled(time.monotonic())
+            if not (
+                is_early and response.status == HTTPStatus.FORBIDDEN
+            ) and not self._may_be_propagating(call, response):
                 return response
             time.sleep(0.3)
 
     def _may_be_propagating(self, call: Call, response: Response) -> bool:
         """Return whether a recent change of the bucket may explain an unexpected response."""
-        if time.monotonic() > self._configured_s + _PROPAGATION_S or call.flaw:
+        if not self._is_unsettled(time.monotonic()) or call.flaw:
             return False
         if call.operation == "GetBucketVersioning":
             is_stale = response.fields.get("Status", "") != self.bucket.versioning
             return response.status == HTTPStatus.OK and is_stale
         is_expected = call.parameters.keys() & {"IfMatch", "CopySource", "VersionId"} or (
             call.operation != "PutObject"
-            and not self.bucket.current(call.parameters.get("Key", ""))
+            and not self.bucket.named(call.parameters).current(call.parameters.get("Key", ""))
         )
         return bool(self.bucket.versioning) and response.code == "NoSuchKey" and not is_expected
 
@@ -260,13 +300,16 @@ class Execution:
         exchange, status = Exchange(call, response), response.status
         self._trace.append(exchange)
         if call.operation in {"PutObject", "CopyObject", "CreateMultipartUpload", "GetObject"}:
-            self._note_key(call.parameters["Key"])
+            self._note_key(call)
         if call.flaw == "cut-off" and not status:
             return
         cause = classify(status, response.code)
         if not status or cause in {Cause.THROTTLED, Cause.SERVER_ERROR}:
             self._handle_failure(exchange, cause)
             return
+        if one.tolerance == "probe" and status in {400, 403, 405, 409, 501}:
+            self.unsupported.append(f"{call} returned {response}.")
+            raise _Unsupported
         try:
             if response.problem and status < HTTPStatus.MULTIPLE_CHOICES:
                 exchange.report("malformed-response", response.problem)
@@ -278,14 +321,23 @@ class Execution:
             if not self._is_excused(one, exchange, cause):
                 for difference in exchange.differences:
                     finding = self._finding(difference)
-                    self.findings.setdefault(finding.difference.name, finding)
-        if call.operation == "PutBucketVersioning" and status == HTTPStatus.OK:
-            self._configured_s = time.monotonic()
+                    if self.bucket.is_protected and self._is_unsettled(response.sent_s):
+                        self.doubts.setdefault(
+                            finding.difference.name, (self._change_count, finding)
+                        )
+                    else:
+                        self.findings.setdefault(finding.difference.name, finding)
+        is_setting = any(name in call.operation.removesuffix("Bucket") for name in _SETTINGS)
+        if is_setting and not call.is_read:
+            self._change_count += 1
+            if status < HTTPStatus.MULTIPLE_CHOICES:
+                self._configured_s = time.monotonic()
 
-    def _note_key(self, key: str) -> None:
+    def _note_key(self, call: Call) -> None:
         """Let the audit read a key even if its write is refused."""
-        if len(key.encode()) <= 1024:
-            self.bucket.versions.setdefault(key, [])
+        key = call.parameters["Key"]
+        if len(key.encode()) <= 1024 and not (self.bucket.is_protected and ".." in key):
+            self.bucket.named(call.parameters).versions.setdefault(key, [])
 
     def _lose_track(self, call: Call) -> None:
         self.bucket.cursor = None
@@ -298,6 +350,12 @@ class Execution:
             return False
         call, response = exchange.call, exchange.response
         text = f"{call} returned {response}."
+        if (call.operation, response.status) == ("PutBucketPolicy", HTTPStatus.BAD_REQUEST):
+            # A store that refuses a part of the policy language does not pretend to enforce it.
+            self.unsupported.append(text)
+            return True
+        if one.tolerance == "optional":
+            return True
         if self.client.is_amazon and self.bucket.versioning and response.code == "NoSuchKey":
             self.obstacles.append(
                 f"{text} Amazon allows this for 15 minutes in a versioned bucket."
@@ -311,7 +369,7 @@ class Execution:
         is_plausible = not self.bucket.is_own or (
             call.via == "header" and not self._has_worked(call)
         )
-        if is_denied and is_plausible and call.flaw not in model.access.FLAWS:
+        if is_denied and is_plausible and not (call.caller or call.flaw in model.access.FLAWS):
             self.obstacles += [text] * (not one.is_incidental)
             return True
         return False
@@ -346,4 +404,6 @@ class Execution:
             named = replace(difference, name=alias)
         if known := self.findings.get(named.name):
             return known
-        return Finding(named, self.program, [*self._actions], [*self._trace], self._versioning)
+        buckets = [one.name for one in (self.bucket, self.bucket.neighbor) if one]
+        actions, trace = [*self._actions], [*self._trace]
+        return Finding(named, self.program, actions, trace, self._versioning, buckets)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from rucket_platform.s3model import ways
+from rucket_platform.s3model import guards, ways
 from rucket_platform.s3model.model.content import ALGORITHMS
+from rucket_platform.s3model.model.policies import NOWHERE
+from rucket_platform.s3model.model.settings import BLOCKS
 from rucket_platform.s3model.steps import (
     WRONG_ETAG,
     Audit,
@@ -19,16 +21,22 @@ from rucket_platform.s3model.steps import (
     former_etag,
     incidental,
     named,
+    optional,
     part_number,
+    probe,
     removed_version_id,
     step,
     version_id,
 )
 from rucket_platform.s3model.ways import KIB, MIB
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 _KEYS = ("a", "a b+c%20", "a.b", "dir/1", "dir/2", "dir/sub/ü", "dir0", "z--y")
 _SIZES = (0, 1, 100, 4 * KIB, 16 * KIB, 64 * KIB, 128 * KIB)
 _LARGE_SIZES = (256 * KIB, MIB, 2 * MIB, 4 * MIB, 5 * MIB, 8 * MIB)
+_CREATIONS = ("PutObject", "CopyObject", "CreateMultipartUpload")
 _FLAWS = ("wrong-secret", "anonymous", "unknown-key", "expired", "other-key")
 
 
@@ -52,6 +60,31 @@ def random_program(
     for kind in generator.random.choices(list(kinds), list(kinds.values()), k=length):
         steps += map(generator.sign, kind())
     return Program((*incidental(steps), Audit()), needs)
+
+
+def random_protected_program(seed: int, length: int) -> Program:
+    """Return about `length` actions in a bucket whose protections of one kind keep changing."""
+    generator = _ProtectionGenerator(seed)
+    needs, steps, protect, vary = generator.random.choice(
+        (
+            (Needs.LOCKED, guards.lock_probes(), generator.lock, generator.with_lock),
+            (Needs.PROTECTED, generator.access_probes(), generator.access, generator.with_caller),
+            (Needs.PROTECTED, generator.key_probes(), generator.encrypt, generator.with_keys),
+        )
+    )
+    kinds: dict[Callable[[], list[Step]], int] = {
+        protect: 5,
+        generator.write: 5,
+        generator.copy: 2,
+        generator.upload: 2,
+        generator.delete: 4,
+        generator.tag: 1,
+        generator.read: 6,
+        generator.listing: 1,
+    }
+    for kind in generator.random.choices(list(kinds), list(kinds.values()), k=length):
+        steps += incidental(map(vary, kind()))
+    return Program((*steps, Audit()), needs, later=())
 
 
 class _Generator:
@@ -196,3 +229,110 @@ class _Generator:
         """Enable or suspend versioning."""
         status = {"Status": self.random.choice(("Enabled", "Suspended"))}
         return [step("PutBucketVersioning", VersioningConfiguration=status)]
+
+
+class _ProtectionGenerator(_Generator):
+    """Changes protections, and adds their parameters and callers to the ordinary requests."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, has_large_objects=False)
+
+    def _mode(self) -> str:
+        return self.random.choice(("GOVERNANCE", "COMPLIANCE"))
+
+    def _acl(self) -> dict[str, Any]:
+        canned = ({"ACL": name} for name in ("private", "public-read", "authenticated-read"))
+        return self.random.choice((*canned, guards.grant("GrantReadACP")))
+
+    def _with(self, request: Step, **options: Any) -> Step:
+        return guards.sent([request], **options, **self._some(0.1, **guards.HOSTED))[0]
+
+    def lock(self) -> list[Step]:
+        """Change or read the lock of any version."""
+        key = self._key()
+        options = self._version(key)
+        choices = (
+            guards.retain(key, self._mode(), self.random.choice((6, 10)), **options),
+            guards.shift(key, self._mode(), self.random.choice((-1, 0, 1))),
+            step("PutObjectRetention", key, Retention={}, **options),
+            guards.set_hold(key, self.random.choice(("ON", "OFF")), **options),
+            step(self.random.choice(("GetObjectRetention", "GetObjectLegalHold")), key, **options),
+            ways.delete(key, **guards.version(key, self.random.choice((0, -1)))),
+        )
+        return [self.random.choice(choices)]
+
+    def with_lock(self, request: Step) -> Step:
+        """Occasionally lock a new version, or bypass a retention."""
+        options = {}
+        if request.operation in _CREATIONS and request.via != "form":
+            options = self._some(0.2, **guards.HOLD)
+            options |= guards.retention(self._mode(), 10) if self._chance(0.5) else {}
+        elif request.operation in {"DeleteObject", "DeleteObjects", "PutObjectRetention"}:
+            options = self._some(0.4, **guards.BYPASS)
+        has_digest = any(name.startswith(("Checksum", "ContentMD5")) for name in request.parameters)
+        changed = self._with(request, **options)
+        return changed if has_digest else guards.with_digests([changed])[0]
+
+    def access_probes(self) -> list[Step]:
+        """Require policies, ACLs and public access blocks."""
+        blocks = probe([guards.set_blocks()])
+        return [*guards.opening(), *guards.policy_probes(), *guards.acl_probes(), *blocks]
+
+    def _statement(self) -> dict[str, Any]:
+        actions = "GetObject GetObjectVersion Get* PutObject Put* DeleteObject Delete* *Tagging *"
+        resources = ("*", "dir/*", "a*", "a", "dir?", "!dir/*")
+        conditions = (
+            {"StringLike": {"aws:Referer": "https://a.*"}},
+            {"Null": {"aws:Referer": "true"}},
+            {"NotIpAddress": {"aws:SourceIp": NOWHERE}},
+        )
+        chosen = self.random.choice(actions.split()), self.random.choice(resources)
+        return guards.statement(
+            self.random.choice(("Allow", "Allow", "Deny")),
+            *(("ListBucket", ".") if self._chance(0.2) else chosen),
+            **self._some(0.3, Condition=self.random.choice(conditions)),
+        )
+
+    def access(self) -> list[Step]:
+        """Change the policy, an ACL, the public access blocks or the ownership controls."""
+        key = self._key()
+        policy = guards.set_policy(*(self._statement() for _ in range(self.random.randint(1, 3))))
+        choices = (
+            *(policy, policy, step("DeleteBucketPolicy")),
+            step("PutObjectAcl", key, **self._acl(), **self._version(key)),
+            step("PutBucketAcl", **self._acl()),
+            guards.set_blocks(*(name for name in BLOCKS if self._chance(0.25))),
+            guards.set_ownership(self.random.choice(("ObjectWriter", "BucketOwnerEnforced"))),
+        )
+        return optional([self.random.choice(choices)])
+
+    def with_caller(self, request: Step) -> Step:
+        """Often send a request about objects anonymously, or give a new version an ACL."""
+        if request.tolerance:
+            return request
+        options = self._some(0.3, Referer="https://a.example.com/")
+        if request.operation in _CREATIONS and self._chance(0.3):
+            options["ACL"] = "public-read"
+        if request.via in {"header", "form"} and self._chance(0.5):
+            options |= guards.ANONYMOUS
+        return self._with(request, **options)
+
+    def key_probes(self) -> list[Step]:
+        """Require SSE-C."""
+        return [*guards.opening(), *guards.customer_key_probes()]
+
+    def encrypt(self) -> list[Step]:
+        """Change the default encryption, or write an object."""
+        if self._chance(0.8):
+            return self.write()
+        return optional([guards.set_encryption(BlockedEncryptionTypes=guards.NOTHING_BLOCKED)])
+
+    def with_keys(self, request: Step) -> Step:
+        """Usually send one of two SSE-C keys."""
+        options: dict[str, Any] = {}
+        accepts_key = {*_CREATIONS, "UploadPart", "UploadPartCopy", "GetObject", "HeadObject"}
+        if request.operation in accepts_key and self._chance(0.7):
+            options |= guards.customer_key(self.random.choice((1, 1, 1, 2)))
+        if "CopySource" in request.parameters and self._chance(0.7):
+            options |= guards.customer_key(self.random.choice((1, 1, 1, 2)), "CopySource")
+        return self._with(request, **options)

@@ -14,6 +14,7 @@ from rucket_platform.s3model import signing
 from rucket_platform.s3model.model.content import Content
 from rucket_platform.s3model.model.exchange import Exchange
 from rucket_platform.s3model.model.rules import RULES
+from rucket_platform.s3model.steps import Needs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -47,11 +48,14 @@ def data(seed, size):
     tables = (bytes(generator.sample(range(256), 256)) for _ in range((size - 1) // 2**18))
     return b"".join([block, *map(block.translate, tables)])[:size]
 """
-_SIGNED = '''def signed(way, flaw=""):
+_SIGNED = '''def signed(way, flaw="", **extras):
     """Return a client that signs in a way that boto3 does not offer."""
     other, keys = client(signature_version=botocore.UNSIGNED), session.get_credentials()
+    if flaw == "second":
+        keys = boto3.Session(profile_name=sys.argv[2]).get_credentials()
     signer = Signer(keys, other.meta.region_name, dt.datetime.now(dt.timezone.utc), flaw)
-    other.meta.events.register("before-send", lambda request, **_: prepare(request, signer, way))
+    other.meta.events.register(
+        "before-send", lambda request, **_: prepare(request, signer, way, **extras))
     return other
 '''
 _UNENCODED = '''def unencoded():
@@ -65,11 +69,15 @@ _WRONG = """def with_keys(access_key, secret_key):
     return session.client("s3", endpoint_url=sys.argv[1], config=s3.meta.config,
                           aws_access_key_id=access_key, aws_secret_access_key=secret_key)
 """
+_DATE = '''def date(key, seconds, starts={}):
+    """Return a date relative to the first request that gave a key a retention."""
+    now = dt.datetime.now(dt.timezone.utc).replace(microsecond=0)
+    return starts.setdefault(key, now) + dt.timedelta(seconds=seconds)
+'''
 _SETUP = """s3 = client()
 region = s3.meta.region_name
 location = {"CreateBucketConfiguration": {"LocationConstraint": region}}
-s3.create_bucket(Bucket=BUCKET, **({} if region in ("us-east-1", "aws-global") else location))
-print("created", BUCKET)"""
+location = {} if region in ("us-east-1", "aws-global") else location"""
 # boto3 alone can send these flaws.
 _PLAIN_FLAWS = {
     "": "s3",
@@ -91,7 +99,7 @@ def file_name(difference: Difference) -> str:
 
 def script(finding: Finding) -> str:
     """Return a script that exits with 1 as long as the store shows the difference."""
-    difference, writer = finding.difference, _Writer()
+    difference, writer = finding.difference, _Writer(finding.buckets)
     rule = RULES[difference.rule]
     header = [
         f"{difference.name}: {difference.text}",
@@ -101,11 +109,23 @@ def script(finding: Finding) -> str:
             "The script creates a bucket, which you can delete afterwards."
         ),
     ]
+    if finding.program.needs.is_protected:
+        header.append("The bucket may be left public or locked. It holds only generated data.")
+    if any(isinstance(one, Exchange) and one.call.caller == "second" for one in finding.trace):
+        header.append("Add the AWS CLI's profile of the second account as a further argument.")
     # The text contains parts of the store's response, which must never become code.
     printable = ("".join(one if one.isprintable() else " " for one in text) for text in header)
     comments = [f"# {line}" for text in printable for line in _wrap(text)]
-    lines = [_SETUP]
-    if finding.versioning:
+    lock = ", ObjectLockEnabledForBucket=True" * (finding.program.needs is Needs.LOCKED)
+    lines = [
+        _SETUP,
+        f"s3.create_bucket(Bucket=BUCKET{lock}, **location)",
+        'print("created", BUCKET)',
+    ]
+    if len(finding.buckets) > 1:
+        lines += ['OTHER = BUCKET + "-2"', "s3.create_bucket(Bucket=OTHER, **location)"]
+        lines.append('print("created", OTHER)')
+    if finding.versioning and not lock:
         status = {"Status": finding.versioning}
         lines.append(f"s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={status})")
     lines += ["", *writer.requests(finding.trace), *writer.assertion(difference)]
@@ -128,7 +148,9 @@ def _subscripts(path: Path) -> str:
 
 
 class _Writer:
-    def __init__(self) -> None:
+    def __init__(self, buckets: Sequence[str]) -> None:
+        self._buckets = dict(zip(buckets, ("BUCKET", "OTHER"), strict=False))
+        self._starts: dict[str, datetime] = {}
         self.helpers: dict[object, str] = {}
         self._origins: dict[object, str] = {}
         self._markers: dict[tuple[str, object], str] = {}
@@ -136,7 +158,8 @@ class _Writer:
 
     def preamble(self) -> list[str]:
         is_signing = signing.Signer in self.helpers
-        return ["from __future__ import annotations", signing.IMPORTS] * is_signing
+        extras = f"EXTRA_HEADERS = {signing.EXTRA_HEADERS!r}"
+        return ["from __future__ import annotations", signing.IMPORTS, extras] * is_signing
 
     def requests(self, trace: Sequence[Exchange | Pause]) -> Iterator[str]:
         series: list[str] = []
@@ -163,7 +186,9 @@ class _Writer:
 
     def _request(self, exchange: Exchange) -> str:
         call = exchange.call
-        if call.via == "header" and call.flaw in _PLAIN_FLAWS:
+        self._note_dates(exchange)
+        extras = {name: one for name, one in call.parameters.items() if name in signing.EXTRAS}
+        if call.via == "header" and call.flaw in _PLAIN_FLAWS and not extras:
             client = _PLAIN_FLAWS[call.flaw]
             self.helpers |= {"keys": _WRONG} if client.startswith("with_keys") else {}
         elif call.via == "unencoded":
@@ -174,14 +199,29 @@ class _Writer:
             for needed in definitions:
                 self.helpers[needed] = _definition(needed.__name__)
             self.helpers["signed"] = _SIGNED
-            client = f"signed({functions[0].__name__}{f', {call.flaw!r}' * bool(call.flaw)})"
-        arguments = ["Bucket=BUCKET"] * (call.operation != "ListBuckets")
+            options = [functions[0].__name__, *[repr(call.flaw)] * bool(call.flaw)]
+            options += [f"{name}={value!r}" for name, value in extras.items()]
+            client = f"signed({', '.join(options)})"
+        bucket = self._buckets.get(call.parameters.get("Bucket", ""), "BUCKET")
+        arguments = [f"Bucket={bucket}"] * (call.operation != "ListBuckets")
         for name, value in call.parameters.items():
+            if name == "Bucket" or name in extras:
+                continue
             is_marker = isinstance(value, str) and (name, value) in self._markers
             text = self._markers[name, value] if is_marker else self._source(value)
-            text = f'{{"Bucket": BUCKET, {text[1:]}' if name == "CopySource" else text
+            if name == "CopySource" and "Bucket" not in value:
+                text = f'{{"Bucket": {bucket}, {text[1:]}'
             arguments.append(f"{name}={text}")
-        return f"call({', '.join([f'{client}.{xform_name(call.operation)}', *arguments])})"
+        return f"call({', '.join([f'{client}.{xform_name(call.boto3_operation)}', *arguments])})"
+
+    def _note_dates(self, exchange: Exchange) -> None:
+        """Express the end of a retention relative to the time when the script runs."""
+        given, now = exchange.given, exchange.response.server_time
+        until = given.get("Retention", {}).get("RetainUntilDate")
+        if now and (until := given.get("ObjectLockRetainUntilDate", until)):
+            start = self._starts.setdefault(given["Key"], now)
+            self._origins[until] = f"date({given['Key']!r}, {(until - start).total_seconds():.0f})"
+            self.helpers["date"] = _DATE
 
     def _remember(self, exchange: Exchange) -> None:
         deleted = range(len(exchange.found("Deleted") or ()))
@@ -204,6 +244,11 @@ class _Writer:
             if origin := self._origins.get(value + timedelta(seconds=1)):
                 return f"{origin} - dt.timedelta(seconds=1)"
             return f"dt.datetime.fromisoformat({value.isoformat()!r})"
+        if value in self._buckets:
+            return self._buckets[value]
+        for bucket, variable in self._buckets.items():
+            if isinstance(value, str) and re.search(rf"{re.escape(bucket)}\b", value):
+                return f"{value.replace(bucket, '$BUCKET')!r}.replace('$BUCKET', {variable})"
         return self._origins.get(value) or repr(value)
 
     def assertion(self, difference: Difference) -> list[str]:

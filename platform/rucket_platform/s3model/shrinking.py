@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 _REQUIRED = frozenset(
     "Key Prefix UploadId PartNumber CopySource MultipartUpload Delete ObjectAttributes "
-    "VersioningConfiguration CreateBucketConfiguration".split()
+    "VersioningConfiguration CreateBucketConfiguration Policy PublicAccessBlockConfiguration "
+    "OwnershipControls ServerSideEncryptionConfiguration CORSConfiguration Origin RequestMethod "
+    "ObjectLockConfiguration Retention LegalHold ObjectLockMode ObjectLockRetainUntilDate".split()
 )
 _LOCK = threading.Lock()
 """Older versions of Hypothesis are not thread-safe."""
@@ -44,7 +46,11 @@ def shrink(
     writes = [one for one in earlier if not (isinstance(one, Step) and one.is_read)]
     related = [one for one in writes if not isinstance(one, Step) or one.key in {key, ""}]
     # These guesses usually remove most of a program with one run.
-    guesses = (related[-1:], related[-4:], related, writes, earlier)
+    guesses: Sequence[list[_Action]] = (related[-1:], related[-4:], related, writes, earlier)
+    if finding.program.needs.is_protected:  # Each guess costs a bucket, and needs its settings.
+        keys = {key, "", "source"}
+        related = [one for one in writes if not isinstance(one, Step) or one.key in keys]
+        guesses = (related, writes, earlier)
     for actions in {tuple(map(id, guess)): guess for guess in guesses}.values():
         if time.monotonic() < deadline_s and (found := replay([*actions, last])):
             break
@@ -63,6 +69,8 @@ def _options(action: _Action) -> list[str]:
     if not isinstance(action, Step):
         return []
     names = [name for name in action.parameters if name not in _REQUIRED]
+    # The parameters of an ACL or of an SSE-C key are valid only together.
+    names = [name for name in names if "SSECustomer" not in name and action.operation[-3:] != "Acl"]
     names = [name for name in names if (action.operation, name) != ("PutObjectTagging", "Tagging")]
     if not isinstance(action.parameters.get("Body", body(0)), Symbol):
         names.remove("Body")

@@ -5,6 +5,7 @@ functions that they need, so each function may use only the standard library and
 `WAYS` lists with it. A request has a `method`, a `url`, `headers` and a `body`. The flaws are
 those of `model.access.FLAWS`. The others are valid variants: "aged" is an old presigned URL that
 has not expired, and "filename", "status-200" and "status-201" use optional features of forms.
+The flaw "second" only selects the key of the second account.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class Signer:
 
     def __init__(self, keys: Any, region: str, now: datetime, flaw: str) -> None:
         self.now, self.flaw, self.secret, self.token = now, flaw, keys.secret_key, keys.token
-        self.access_key, self.region = keys.access_key, region
+        self.access_key, self.region, self.hosted_bucket = keys.access_key, region, ""
         if flaw == "unknown-key":
             self.access_key, self.token = "AKIAIOSFODNN7EXAMPLE", None
         if flaw == "wrong-secret":
@@ -184,7 +185,9 @@ def with_signed_trailer(request: Any, signer: Signer) -> None:
 def as_form(request: Any, signer: Signer) -> None:
     """Turn PutObject into a browser's POST upload."""
     url, flaw, size = urlsplit(request.url), signer.flaw, len(request.body)
-    _, bucket, key = url.path.split("/", 2)
+    _, bucket, key = (f"/{signer.hosted_bucket}" * bool(signer.hosted_bucket) + url.path).split(
+        "/", 2
+    )
     folder, slash, file_name = unquote(key).rpartition("/")
     fields = {"key": folder + slash + ("${filename}" if flaw == "filename" else file_name)}
     fields |= {"success_action_status": flaw[-3:]} if flaw.startswith("status") else {}
@@ -192,6 +195,8 @@ def as_form(request: Any, signer: Signer) -> None:
         if name == "x-amz-tagging":
             tags = (f"<Tag><Key>{k}</Key><Value>{v}</Value></Tag>" for k, v in parse_qsl(value))
             fields["tagging"] = f"<Tagging><TagSet>{''.join(tags)}</TagSet></Tagging>"
+        elif name == "x-amz-acl":
+            fields["acl"] = value
         elif name != "host":
             fields[name if name.startswith("x-") else name.title()] = value
     if flaw != "anonymous":
@@ -216,15 +221,25 @@ def as_form(request: Any, signer: Signer) -> None:
     text = "".join(f'{start}"{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
     text += f'{start}"file"; filename="{file_name if flaw == "filename" else "file"}"\r\n'
     text += "Content-Type: application/octet-stream\r\n\r\n"
-    request.method, request.url = "POST", f"{url.scheme}://{url.netloc}/{bucket}"
+    path = "" if signer.hosted_bucket else bucket
+    request.method, request.url = "POST", f"{url.scheme}://{url.netloc}/{path}"
     request.body = text.encode() + request.body + f"\r\n--{boundary}--\r\n".encode()
-    request.headers = {"content-type": f"multipart/form-data; boundary={boundary}"}
+    content_type = f"multipart/form-data; boundary={boundary}"
+    request.headers = {"host": request.headers["host"], "content-type": content_type}
 
 
-def prepare(request: Any, signer: Signer, way: Callable[[Any, Signer], object]) -> None:
-    """Sign an unsigned request in place."""
+def prepare(
+    request: Any, signer: Signer, way: Callable[[Any, Signer], object], **extras: str
+) -> None:
+    """Sign an unsigned request in place. `extras` has the parameters that boto3 does not know."""
     url = urlsplit(request.url)
     host = url.netloc.removesuffix(":443" if url.scheme == "https" else ":80")
+    if domain := extras.pop("VirtualHost", ""):
+        # Only the Host header names the bucket, so no DNS record is needed.
+        signer.hosted_bucket, _, path = url.path[1:].partition("/")
+        port = f":{url.port}" * host.endswith(f":{url.port}")
+        host = f"{signer.hosted_bucket}.{domain}{port}"
+        request.url = url._replace(path=f"/{path}").geturl()
     request.headers = {"host": host} | {
         name.lower(): value.decode() if isinstance(value, bytes) else value
         for name, value in request.headers.items()
@@ -233,12 +248,25 @@ def prepare(request: Any, signer: Signer, way: Callable[[Any, Signer], object]) 
     request.body = request.body.read() if hasattr(request.body, "read") else request.body or b""
     if signer.flaw == "wrong-md5":
         request.headers["content-md5"] = "A" * 22 + "=="
-    way(request, signer)
+    if "RequestMethod" in extras:
+        request.method = "OPTIONS"
+    else:
+        way(request, signer)
+    request.headers.update({EXTRA_HEADERS[name]: value for name, value in extras.items()})
     if request.method in {"PUT", "POST"} and "content-length" not in request.headers:
         request.headers["content-length"] = str(len(request.body))
     request.body = request.body or None
 
 
+EXTRA_HEADERS = {
+    "Origin": "origin",
+    "RequestMethod": "access-control-request-method",
+    "RequestHeaders": "access-control-request-headers",
+    "Referer": "referer",
+    "UserAgent": "user-agent",
+    "ForwardedFor": "x-forwarded-for",
+}
+EXTRAS = frozenset({"VirtualHost", *EXTRA_HEADERS})
 # For each value of `Call.via`, the function that signs, followed by the functions that it calls.
 WAYS: dict[str, tuple[Callable[..., object], ...]] = {
     "header": (in_header,),

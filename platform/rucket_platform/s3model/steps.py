@@ -8,7 +8,7 @@ valid program, which makes programs easy to generate and to shrink.
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
@@ -36,12 +36,14 @@ class Scope:
     Attributes:
         seeds: A new number for each generated body.
         resolved: The step's preceding parameters.
+        now: The server's time.
     """
 
     bucket: Bucket
     region: str
     seeds: Iterator[int]
     resolved: dict[str, Any] = field(default_factory=dict)
+    now: datetime = field(default_factory=lambda: datetime.now(UTC))
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,10 @@ class Step:
         key: The key that the request is about, without the program's prefix.
         paging: "all" follows every page, "first" stops after one, and "rest" continues from there.
         is_incidental: Whether a store may lack the request without lacking the program's feature.
+        tolerance: What it means if the store refuses a valid request. By default, that is a
+            difference. After a "probe", the program ends because the store lacks its feature.
+            After an "optional" request, the program continues without its effect.
+        is_elsewhere: Whether the request goes to the program's other bucket.
     """
 
     operation: str
@@ -68,11 +74,13 @@ class Step:
     flaw: str = ""
     paging: str = "all"
     is_incidental: bool = False
+    tolerance: str = ""
+    is_elsewhere: bool = False
 
     @property
     def is_read(self) -> bool:
         """Whether the request never changes anything."""
-        return self.operation.startswith(("Get", "Head", "List"))
+        return self.operation.startswith(("Get", "Head", "List", "Options"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,12 +112,26 @@ class Needs(Enum):
         ANY: Any bucket, in which the program uses only a new prefix.
         TEMPORARY: As `ANY`, but the program is skipped in a bucket that belongs to the user.
         EXCLUSIVE: A new bucket, which the program may configure or delete.
+        PROTECTED: As `EXCLUSIVE`, but the program may protect or publish the bucket's objects.
+        LOCKED: As `PROTECTED`, and the bucket is created with Object Lock.
     """
 
     ANY = auto()
     TEMPORARY = auto()
     VERSIONED = auto()
     EXCLUSIVE = auto()
+    PROTECTED = auto()
+    LOCKED = auto()
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether the cleanup must first remove protections."""
+        return self in {Needs.PROTECTED, Needs.LOCKED}
+
+    @property
+    def is_exclusive(self) -> bool:
+        """Whether each program needs a new bucket."""
+        return self is Needs.EXCLUSIVE or self.is_protected
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +171,32 @@ def step(
 def incidental(steps: Iterable[Step]) -> list[Step]:
     """Mark steps as incidental."""
     return [replace(one, is_incidental=True) for one in steps]
+
+
+def probe(steps: Iterable[Step]) -> list[Step]:
+    """Mark steps that show whether a store has the program's feature."""
+    return [replace(one, tolerance="probe") for one in steps]
+
+
+def optional(steps: Iterable[Step]) -> list[Step]:
+    """Mark steps that a store may refuse."""
+    return [replace(one, tolerance="optional", is_incidental=True) for one in steps]
+
+
+def elsewhere(steps: Iterable[Step]) -> list[Step]:
+    """Send steps to the program's other bucket."""
+    return [replace(one, is_elsewhere=True) for one in steps]
+
+
+def from_elsewhere(copy: Step) -> Step:
+    """Take the source of a copy from the bucket that is not its target."""
+
+    def source(scope: Scope) -> object:
+        bucket = _known(scope.bucket.neighbor)
+        found = resolve(copy.parameters["CopySource"], replace(scope, bucket=bucket))
+        return {"Bucket": bucket.name} | found
+
+    return replace(copy, parameters=copy.parameters | {"CopySource": Symbol(source)})
 
 
 def resolve(value: Any, scope: Scope) -> Any:
@@ -231,7 +279,13 @@ def part_etag(key: str, number: int, index: int = -1, *, is_replaced: bool = Fal
 
 def version_id(key: str, index: int = -1) -> Symbol:
     """Return the ID of a version or delete marker."""
-    return Symbol(lambda scope: _known(_version(scope, key, index).id))
+
+    def value(scope: Scope) -> str:
+        if scope.bucket.is_protected and not scope.bucket.versioning:
+            raise Unresolved  # A store may have protections without versioning.
+        return _known(_version(scope, key, index).id)
+
+    return Symbol(value)
 
 
 def removed_version_id(key: str) -> Symbol:
@@ -278,6 +332,9 @@ def part_list(
 
     def value(scope: Scope) -> object:
         upload = _upload(scope, key, index)
+        is_overtaken = scope.bucket.changed_s.get(upload.key, 0) > upload.timing.started_s
+        if upload.is_open and is_overtaken and scope.bucket.is_protected:
+            raise Unresolved  # The model of protections follows only one order of the versions.
         entries = []
         for number in sorted(upload.parts) if numbers is None else numbers:
             part = upload.parts.get(number)

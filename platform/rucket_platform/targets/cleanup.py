@@ -2,27 +2,37 @@
 
 from __future__ import annotations
 
-from contextlib import closing, contextmanager
+import time
+from contextlib import closing, contextmanager, suppress
+from datetime import UTC
 from http import HTTPStatus
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
 from rucket_platform.clients.emptying import delete_current_objects, empty_bucket
+from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.retries import Retries
 from rucket_platform.clients.s3 import Buckets, s3_client
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.errors import PlatformError, ServerUnreachable
+from rucket_platform.errors import PlatformError, ResourceRefused, ServerUnreachable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
+
+    from mypy_boto3_s3.client import S3Client
 
     from rucket_platform.clients.connection import Connection
     from rucket_platform.tools.progress import Progress
 
 _ATTEMPTS_MAX = 2
 """The attempt limit is low, so that cleanup does not wait for a server that is down."""
+_LOCK_POLL_INTERVAL_S = 2
+
+
+class StillLocked(ResourceRefused):
+    """A test bucket cannot be deleted until a retention has ended."""
 
 
 class Remainder(NamedTuple):
@@ -53,6 +63,53 @@ def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> No
     if reason := _try_delete(connection, bucket):
         named = reason if bucket in reason else f"bucket {bucket}: {reason}"
         progress.log(f"a test bucket was left behind on {connection.endpoint}: {named}")
+
+
+def unprotect(client: S3Client, bucket: str) -> None:
+    """Delete the policy, legal holds and contents of one of the run's own buckets.
+
+    Raises:
+        StillLocked: A retention protects a version. The message says until when.
+    """
+    # The deletion of the bucket follows, and reports any other obstacle.
+    with suppress(BotoCoreError, ClientError, ResponseParserError):
+        with suppress(ClientError):
+            client.delete_bucket_policy(Bucket=bucket)
+        with suppress(ResourceRefused):
+            empty_bucket(client, bucket)
+            return
+        dates = []
+        for page in pages_of(client, "list_object_versions", Bucket=bucket):
+            for one in page.get("Versions", ()):
+                version: Any = {"Bucket": bucket, "Key": one["Key"], "VersionId": one["VersionId"]}
+                with suppress(ClientError):
+                    client.put_object_legal_hold(**version, LegalHold={"Status": "OFF"})
+                try:
+                    client.delete_object(**version, BypassGovernanceRetention=True)
+                except ClientError:
+                    with suppress(ClientError, KeyError):
+                        retention = client.get_object_retention(**version)["Retention"]
+                        dates.append(retention["RetainUntilDate"].astimezone(UTC))
+        if dates:
+            raise StillLocked(f"it has versions that are locked until {max(dates):%F %T} UTC")
+
+
+def remove_protected_bucket(
+    connection: Connection, bucket: str, progress: Progress, timeout_s: float
+) -> None:
+    """Like `remove_bucket`, but first remove the protections and wait for brief retentions."""
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        try:
+            with closing(s3_client(connection, attempt_count_max=_ATTEMPTS_MAX)) as client:
+                unprotect(client, bucket)
+            break
+        except StillLocked as error:
+            if time.monotonic() >= deadline_s:
+                progress.log(f"test bucket {bucket} was left behind, because {error}")
+                return
+            time.sleep(_LOCK_POLL_INTERVAL_S)
+    remove_bucket(connection, bucket, progress)
 
 
 def remove_prefix(connection: Connection, bucket: str, prefix: str) -> Remainder | None:

@@ -23,6 +23,7 @@ from rucket_platform.targets.selection import endpoint_target
 from rucket_platform.tools.progress import Progress
 from rucket_platform.verify.kit_checks import Suite, cached_suite
 from rucket_platform.verify.plan import READING_SHARE, Options, Verification
+from rucket_platform.verify.protection_options import add_protection_options, means_of
 from rucket_platform.verify.report import Run, report_files, summary_lines
 from rucket_platform.verify.requirements import Requirements, read_requirements
 from rucket_platform.verify.results import exit_code
@@ -102,6 +103,7 @@ def _options(given: argparse.Namespace) -> Options:
         ),
         stops_at_failure=given.fail_fast,
         shrink_s=given.shrink_s,
+        means=means_of(given),
     )
 
 
@@ -218,6 +220,7 @@ def _parser() -> argparse.ArgumentParser:
         default=defaults.shrink_s,
         help="time for shrinking the examples of differences, or 0 (default: %(default)s)",
     )
+    add_protection_options(parser)
     full = parser.add_argument_group("s3-tests")
     full.add_argument("--full", action="store_true", help="also run s3-tests in temporary accounts")
     full.add_argument("--yes", action="store_true", help="do not ask for confirmation")

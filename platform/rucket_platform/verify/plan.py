@@ -9,6 +9,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING
 
 from rucket_platform.command_line import interrupts_deferred
+from rucket_platform.s3model.sites import Means
 from rucket_platform.verify import node_checks
 from rucket_platform.verify.certificate_checks import check_certificate
 from rucket_platform.verify.client_checks import check_retries, check_sdk_checksums
@@ -30,7 +31,9 @@ if TYPE_CHECKING:
 # Shares of the time limit. The remainder is for starting Python and writing the report.
 READING_SHARE = 0.25
 _ACCESS_SHARE = 0.12
+_PROTECTION_SHARE = 0.25
 _BEHAVIOR_SHARE = 0.5
+_MODEL_SHARE = 0.6  # The protections and the behavior together.
 _CONVERGENCE_SHARE = 1 / 6
 _CHECKS_END_SHARE = 0.78
 _MARGIN_SHARE = 0.04
@@ -55,6 +58,7 @@ class Options:
     requirements: Requirements = field(default_factory=Requirements)
     stops_at_failure: bool = False
     shrink_s: int = 15
+    means: Means = field(default_factory=Means)
 
 
 class Verification:
@@ -80,15 +84,26 @@ class Verification:
         limits = Limits(
             self._runner.remaining_s, options.shrink_s, options.stops_at_failure, margin_s
         )
-        self._s3 = [S3Checks(one, self._scratch, progress, limits) for one in subject.regions]
+        self._s3 = [
+            S3Checks(one, self._scratch, progress, limits, options.means) for one in subject.regions
+        ]
         self._access = [[check] for check in self._access_checks()]
+        # Every bucket of a replicating stack must be created and deleted in every region.
+        protected = self._s3[:1] if subject.replicates else self._s3
+        self._protections = [[check] for s3 in protected for check in s3.protection_checks()]
         self._behavior = self._behavior_checks()
         self._loads = [[check] for check in self._load_checks()]
         self._delayed = [[s3.last_check()] for s3 in self._s3]
         self._suites = [list(self._suite_checks())]
         retries = partial(check_retries, subject, self._scratch)
         self._retries = Check(Area.ACCESS, "", "Retries", retries)
-        sequences = (*self._access, *self._behavior, *self._loads, *self._delayed)
+        sequences = (
+            *self._access,
+            *self._protections,
+            *self._behavior,
+            *self._loads,
+            *self._delayed,
+        )
         sequences += (*self._suites, [self._retries])
         checks = [check for sequence in sequences for check in sequence]
         requirements.validate(checks)
@@ -138,7 +153,11 @@ class Verification:
             runner.run(selected(sequences), timeout_s)
 
         run("checking access", self._access, _ACCESS_SHARE)
-        run("checking behavior", self._behavior, _BEHAVIOR_SHARE)
+        # The brief retentions then end during the other checks, and do not delay the cleanup.
+        started_s = time.monotonic()
+        run("checking protections", self._protections, _PROTECTION_SHARE)
+        used_share = (time.monotonic() - started_s) / options.timeout_s
+        run("checking behavior", self._behavior, min(_BEHAVIOR_SHARE, _MODEL_SHARE - used_share))
         run(f"running a light load for {options.load_s} s", self._loads, 1)
         run("reading the earlier objects again", self._delayed, 1)
         if any(suites := selected(self._suites)):

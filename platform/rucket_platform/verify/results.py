@@ -25,6 +25,7 @@ class Area(StrEnum):
     REPLICATION = "Replication"
     BEHAVIOR = "S3 behavior"
     CONDITIONS = "Conditional writes"
+    PROTECTION = "Protections"
     LOAD = "Verified load"
     CONFORMANCE = "s3-tests"
     CLEANUP = "Cleanup"

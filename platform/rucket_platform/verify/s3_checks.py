@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.client import Client
 from rucket_platform.s3model.model.state import Bucket
+from rucket_platform.s3model.protections import PROTECTIONS, RETENTION_EXPIRY, SECOND_ACCOUNT
 from rucket_platform.s3model.scripts import file_name, script
 from rucket_platform.s3model.selection import FEATURES
+from rucket_platform.s3model.sites import Means
 from rucket_platform.s3model.steps import Needs
 from rucket_platform.verify.race_checks import Races
 from rucket_platform.verify.results import Area, Difference, Evidence, Status
@@ -53,8 +55,14 @@ class S3Checks:
     """The checks of one region. They share two buckets, and can run concurrently."""
 
     def __init__(
-        self, region: Region, scratch: Scratch, progress: Progress, limits: Limits | None = None
+        self,
+        region: Region,
+        scratch: Scratch,
+        progress: Progress,
+        limits: Limits | None = None,
+        means: Means | None = None,
     ) -> None:
+        self._means = means or Means()
         self._region = region
         self._scratch = scratch
         self._progress = progress
@@ -100,6 +108,23 @@ class S3Checks:
             ),
         ]
 
+    def protection_checks(self) -> list[Check]:
+        """Return the checks of protections. Even a stack may lack some, such as encryption."""
+
+        def check(feature: Feature, missing_option: str = "") -> Check:
+            def run() -> Evidence:
+                if missing_option:
+                    return Evidence(f"The check needs {missing_option}.", Status.NOT_APPLICABLE)
+                return self._check(feature)
+
+            return Check(Area.PROTECTION, self._region.name, feature.name, run, is_optional=True)
+
+        return [
+            *map(check, PROTECTIONS),
+            check(SECOND_ACCOUNT, "" if self._means.second else "--second-profile"),
+            check(RETENTION_EXPIRY, "" if self._means.may_wait else "--wait-for-expiry"),
+        ]
+
     def last_check(self) -> Check:
         """Return the check that reads everything again. It must run after the other checks."""
         return Check(Area.BEHAVIOR, self._region.name, "Delayed reads", self._revisit)
@@ -116,13 +141,14 @@ class S3Checks:
         with self._lock:
             if self._started is None:
                 connections = [region.target.connection(endpoint=url) for url in region.responding]
-                client = Client(connections, scratch.retries, scratch.stopping)
+                client = Client(connections, scratch.retries, scratch.stopping, self._means)
                 self._started = Campaign(client, self._allocate, self._deadline_s)
             return self._started
 
     def _allocate(self, needs: Needs) -> Bucket:
-        if needs is Needs.EXCLUSIVE:
-            return Bucket(self._scratch.bucket(self._region))
+        if needs.is_exclusive:
+            options = {"is_protected": needs.is_protected, "has_lock": needs is Needs.LOCKED}
+            return Bucket(self._scratch.bucket(self._region, **options))
         space = self._scratch.space(self._region, versioned=needs is Needs.VERSIONED)
         return Bucket(space.bucket, space.prefix, space.versioning, space.owns_bucket)
 

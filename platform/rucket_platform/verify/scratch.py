@@ -11,7 +11,7 @@ import secrets
 import threading
 import time
 from concurrent.futures import wait
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
@@ -22,11 +22,10 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.iam import IamClient
-from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.retries import Retries
-from rucket_platform.clients.s3 import Buckets, bucket_location, retrying_client, s3_client
+from rucket_platform.clients.s3 import Buckets, bucket_location, retrying_client
 from rucket_platform.errors import AdminApiError, PlatformError, ResourceRefused
-from rucket_platform.targets.cleanup import remove_prefix
+from rucket_platform.targets.cleanup import StillLocked, remove_prefix, unprotect
 from rucket_platform.targets.target import Account
 from rucket_platform.targets.versioning import enable_versioning
 from rucket_platform.verify.existing_bucket import ExistingBucket
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
     from rucket_platform.verify.subject import Region, Subject
 
 _RETRY_INTERVAL_S = 0.3
+_LOCKED_INTERVAL_S = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +97,8 @@ class Scratch:
         self._numbers = count(1)
         # Each item that may exist, and why it has not been removed.
         self._remaining: dict[_Item, str] = {}
+        self._removers: dict[Connection, Buckets] = {}
+        self._protected: set[str] = set()
         self._isolated_keys: dict[str, AccessKeyPair] = {}
         self._clients: dict[tuple[Connection, bool], Any] = {}
 
@@ -132,23 +134,35 @@ class Scratch:
             raise CheckEnded(text, Status.NOT_APPLICABLE)
         return Space(self.existing.name, prefix, versioning, owns_bucket=False)
 
-    def bucket(self, region: Region) -> str:
-        """Create a bucket, and return its name."""
+    def bucket(self, region: Region, *, is_protected: bool = False, has_lock: bool = False) -> str:
+        """Create a bucket, and return its name.
+
+        Args:
+            is_protected: Whether the bucket may get a policy or locks, which the cleanup removes.
+        """
         if self.existing is not None:
             text = "The check needs a bucket of its own, which --bucket forbids."
             raise CheckEnded(text, Status.NOT_APPLICABLE)
         connection = region.connection()
         client, name = self.client(connection), self._record("bucket", region)
+        if is_protected:
+            self._protected.add(name)
+        options = {"ObjectLockEnabledForBucket": True} if has_lock else {}
         try:
-            client.create_bucket(Bucket=name, **bucket_location(connection.s3_region))
+            client.create_bucket(Bucket=name, **options, **bucket_location(connection.s3_region))
         except ClientError as error:
             evidence = explain(error)
             was_repeated = error.response["ResponseMetadata"].get("RetryAttempts")
             if was_repeated and error.response["Error"].get("Code") == "BucketAlreadyOwnedByYou":
                 return name
-            if was_repeated or status_of(error) >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            if was_repeated or (
+                status_of(error) >= HTTPStatus.INTERNAL_SERVER_ERROR
+                and not (has_lock and evidence.status is Status.NOT_SUPPORTED)
+            ):
                 raise CheckEnded(evidence.text, evidence.status) from None
             self._forget(name)
+            if has_lock:
+                raise CheckEnded(evidence.text, Status.NOT_SUPPORTED) from None
             text = f"{evidence.text} Use a key that may create buckets, or pass --bucket."
             raise CheckEnded(text, Status.UNCHECKED) from None
         return name
@@ -225,7 +239,10 @@ class Scratch:
 
     def _close_clients(self) -> None:
         with self._lock:
-            for client in self._clients.values():
+            for client in (
+                *self._clients.values(),
+                *(one.client for one in self._removers.values()),
+            ):
                 client.close()
 
     def _require_running(self, **_: object) -> None:
@@ -251,12 +268,14 @@ class Scratch:
             elapsed_share = (time.monotonic() - started_s) / timeout_s
             if elapsed_share >= 1:
                 return
-            connection = item.region.target.connection(endpoint=url)
+            connection, pause_s = item.region.target.connection(endpoint=url), _RETRY_INTERVAL_S
             try:
                 # Replication normally deletes a replica, so it gets a head start.
                 if not item.is_replica or elapsed_share > 0.5:
                     self._delete(item, connection, is_last_chance=elapsed_share > 0.8)
-                reason = "it still exists" if _exists(item, connection) else ""
+                reason = "it still exists" if self._exists(item, connection) else ""
+            except StillLocked as error:
+                reason, pause_s = str(error), _LOCKED_INTERVAL_S
             except PlatformError as error:
                 reason = str(error)
             with self._lock:
@@ -264,12 +283,27 @@ class Scratch:
                     self._remaining.pop(item, None)
                     return
                 self._remaining[item] = reason
-            time.sleep(_RETRY_INTERVAL_S)
+            time.sleep(pause_s)
+
+    def _buckets(self, connection: Connection) -> Buckets:
+        """Return the client for the cleanup. Creating a client costs more than a request."""
+        with self._lock:
+            if connection not in self._removers:
+                buckets = Buckets(connection, attempt_count_max=0, retries=Retries())
+                self._removers[connection] = buckets
+            return self._removers[connection]
+
+    def _exists(self, item: _Item, connection: Connection) -> bool:
+        if item.kind == "account":
+            return AdminClient(connection).find_user(item.name) is not None
+        return self._buckets(connection).exists(item.name)
 
     def _delete(self, item: _Item, connection: Connection, *, is_last_chance: bool) -> None:
         if item.kind == "bucket":
-            with Buckets(connection, attempt_count_max=0, retries=Retries()) as buckets:
-                buckets.delete(item.name, force=True)
+            buckets = self._buckets(connection)
+            if item.name in self._protected:
+                unprotect(buckets.client, item.name)
+            buckets.delete(item.name, force=True)
             return
         admin, key = AdminClient(connection), self._isolated_keys.get(item.name)
         try:
@@ -295,29 +329,12 @@ def _with_key(connection: Connection, key: AccessKeyPair) -> Connection:
 
 def _delete_own_buckets(account: Connection) -> None:
     """Use the temporary account's key, which has no rights to any other bucket."""
-    with Buckets(account, attempt_count_max=0) as buckets, closing(s3_client(account)) as client:
+    with Buckets(account, attempt_count_max=0) as buckets:
         for name in buckets.names():
             # An interrupted test can leave a public bucket, a policy that denies, or a legal hold.
-            with suppress(ClientError):
-                client.delete_bucket_policy(Bucket=name)
-                client.get_object_lock_configuration(Bucket=name)
-                pages = pages_of(client, "list_object_versions", Bucket=name)
-                for version in (each for page in pages for each in page.get("Versions", ())):
-                    client.put_object_legal_hold(
-                        Bucket=name,
-                        Key=version["Key"],
-                        VersionId=version["VersionId"],
-                        LegalHold={"Status": "OFF"},
-                    )
             with suppress(ResourceRefused):  # The caller tries again.
+                unprotect(buckets.client, name)
                 buckets.delete(name, force=True)
-
-
-def _exists(item: _Item, connection: Connection) -> bool:
-    if item.kind == "account":
-        return AdminClient(connection).find_user(item.name) is not None
-    with Buckets(connection, attempt_count_max=0) as buckets:
-        return buckets.exists(item.name)
 
 
 def _describe_leftovers(remaining: dict[_Item, str]) -> str:
@@ -331,5 +348,10 @@ def _describe_leftovers(remaining: dict[_Item, str]) -> str:
             if all(item.is_replica for item in remaining)
             else "Delete them yourself."
         )
-        sentences.append(f"{place} may still have {names} ({remaining[items[0]]}). {advice}")
+        # Every retention matters, because it says when its bucket can be deleted.
+        locks = [
+            f"{one.name}: {remaining[one]}" for one in items if "locked until" in remaining[one]
+        ]
+        reason = "; ".join(locks) or remaining[items[0]]
+        sentences.append(f"{place} may still have {names} ({reason}). {advice}")
     return " ".join(sentences)

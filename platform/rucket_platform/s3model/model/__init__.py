@@ -12,7 +12,18 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket_platform.s3model.model import access, buckets, listings, reads, uploads, writes
+from rucket_platform.s3model.model import (
+    access,
+    acls,
+    buckets,
+    listings,
+    locks,
+    protections,
+    reads,
+    settings,
+    uploads,
+    writes,
+)
 from rucket_platform.s3model.model.exchange import Exchange, UnknownState
 
 if TYPE_CHECKING:
@@ -48,6 +59,29 @@ OPERATIONS: dict[str, Callable[[Bucket, Exchange], None]] = {
     "ListBuckets": buckets.list_buckets,
     "GetBucketVersioning": buckets.get_versioning,
     "PutBucketVersioning": buckets.put_versioning,
+    "GetObjectAcl": acls.get_object_acl,
+    "PutObjectAcl": acls.put_object_acl,
+    "GetBucketAcl": acls.get_bucket_acl,
+    "PutBucketAcl": acls.put_bucket_acl,
+    "GetObjectRetention": locks.get_retention,
+    "PutObjectRetention": locks.put_retention,
+    "GetObjectLegalHold": locks.get_hold,
+    "PutObjectLegalHold": locks.put_hold,
+    "GetObjectLockConfiguration": locks.get_configuration,
+    "PutObjectLockConfiguration": locks.put_configuration,
+    "GetBucketPolicyStatus": settings.get_policy_status,
+    "OptionsObject": lambda _bucket, _exchange: None,  # A preflight has only CORS headers.
+    **{
+        f"{verb}{name}": read if verb == "Get" else change
+        for name, read, change in (
+            ("BucketPolicy", settings.get_policy, settings.set_policy),
+            ("PublicAccessBlock", settings.get_blocks, settings.set_blocks),
+            ("BucketOwnershipControls", settings.get_ownership, settings.set_ownership),
+            ("BucketEncryption", settings.get_encryption, settings.set_encryption),
+            ("BucketCors", settings.get_cors, settings.set_cors),
+        )
+        for verb in ("Get", "Put", "Delete")
+    },
 }
 
 
@@ -92,8 +126,11 @@ def _try(bucket: Bucket, exchange: Exchange) -> _Rank:
 
 
 def _apply(bucket: Bucket, exchange: Exchange) -> None:
+    bucket = bucket.named(exchange.given)
     access.check(bucket, exchange)
-    if bucket.exists or exchange.call.operation == "ListBuckets":
+    if bucket.exists and bucket.is_protected:
+        protections.apply(bucket, exchange, OPERATIONS[exchange.call.operation])
+    elif bucket.exists or exchange.call.operation == "ListBuckets":
         OPERATIONS[exchange.call.operation](bucket, exchange)
     else:
         buckets.use_missing_bucket(exchange)

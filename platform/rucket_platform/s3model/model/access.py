@@ -39,7 +39,7 @@ FLAWS: dict[str, tuple[str, tuple[int | tuple[int, ...], *tuple[str, ...]]]] = {
 def check(bucket: Bucket, exchange: Exchange) -> None:
     """Add the reason to refuse a request whose signature or framing has a flaw."""
     call = exchange.call
-    if call.flaw not in FLAWS:
+    if call.flaw not in FLAWS or (call.caller and bucket.is_protected):
         return
     rule, refusal = FLAWS[call.flaw]
     if call.via in {"presigned", "form"} and rule == "clock-skew":

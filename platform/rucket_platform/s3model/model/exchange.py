@@ -19,7 +19,7 @@ Path = tuple[str | int, ...]
 
 # These parameters do not tell one feature from another.
 _BASIC_PARAMETERS = frozenset(
-    "Key Body Prefix UploadId CopySource MultipartUpload Delete ObjectAttributes".split()
+    "Bucket Key Body Prefix UploadId CopySource MultipartUpload Delete ObjectAttributes".split()
 )
 _brief = reprlib.Repr()
 _brief.maxstring = _brief.maxother = 100
@@ -46,7 +46,17 @@ class Call:
     @property
     def is_read(self) -> bool:
         """Whether the request never changes anything."""
-        return self.operation.startswith(("Get", "Head", "List"))
+        return self.operation.startswith(("Get", "Head", "List", "Options"))
+
+    @property
+    def boto3_operation(self) -> str:
+        """The operation that serializes the request. boto3 has none for a CORS preflight."""
+        return "HeadObject" if self.operation == "OptionsObject" else self.operation
+
+    @property
+    def caller(self) -> str:
+        """Who sends the request: "anonymous", "second", or an empty string for the owner."""
+        return self.flaw if self.flaw in {"anonymous", "second"} else ""
 
     def __str__(self) -> str:
         options = [name for name in self.parameters if name not in _BASIC_PARAMETERS]
@@ -118,6 +128,7 @@ class Exchange:
     Attributes:
         is_unexpected_error: Whether the store returned an error that the model does not allow.
         is_unauthorized: Whether the request lacks valid credentials.
+        has_opaque_etag: Whether encryption keeps the ETag of a write from being an MD5 digest.
         variant: Ends the names of differences, if the request is an uncommon form of its operation.
     """
 
@@ -128,8 +139,19 @@ class Exchange:
         self.differences: list[Difference] = []
         self.is_unexpected_error = False
         self.is_unauthorized = False
+        self.has_opaque_etag = False
         self.variant = call.via if call.flaw and call.via != "header" else ""
         self._refusals: list[_Refusal] = []
+
+    @property
+    def required_rule(self) -> str:
+        """The first rule by which the store must refuse the request, if any."""
+        return next((one.rule for one in self._refusals if one.rule), "")
+
+    @property
+    def is_refusable(self) -> bool:
+        """Whether the store may refuse the request."""
+        return bool(self._refusals)
 
     def must_refuse(self, rule: str, status: int | tuple[int, ...], *codes: str) -> None:
         """Add a reason to refuse the request. If there are several, the store may report any."""

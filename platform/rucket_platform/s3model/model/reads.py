@@ -217,6 +217,8 @@ def _check_properties(bucket: Bucket, exchange: Exchange, version: Version) -> N
     omitted = [None] * (storage_class == "STANDARD")
     exchange.expect("storage-class", "StorageClass", storage_class, *omitted, subject=writer)
     is_required = properties.tags and bucket.has_tagging and exchange.call.operation == "GetObject"
+    # The header needs the permission to read tags.
+    is_required = is_required and not (exchange.call.caller or bucket.settings.statements)
     exchange.expect("tag-count", "TagCount", len(properties.tags), *[None] * (not is_required))
 
 

@@ -52,7 +52,60 @@ class Rule(NamedTuple):
 
 # The statements, by the page that documents them. The empty page has the undocumented rules.
 _PAGES = {
+    "userguide/object-lock-overview": {
+        "governance-retention": "A version in governance mode is deleted only with a bypass.",
+        "governance-shortening": "A governance retention is shortened only with a bypass.",
+        "compliance-retention": "Nobody can delete a version in compliance mode before its date.",
+        "compliance-shortening": "Nobody can shorten or remove a compliance retention.",
+        "compliance-mode": "Nobody can change the mode of a compliance retention.",
+        "legal-hold": "Nobody can delete a version that has a legal hold.",
+        "default-retention": "Every new version without a retention gets the bucket's default.",
+        "lock-state": "A version has exactly the retention and legal hold that were last set.",
+        "lock-versioning": "Object Lock needs versioning, which can then not be suspended.",
+        "lock-configuration": "A bucket keeps its default retention, and never loses Object Lock.",
+        "lock-required": "A bucket without Object Lock refuses retentions and legal holds.",
+    },
+    "userguide/access-policy-language-overview": {
+        "policy-deny": "A Deny statement applies to every caller, and overrides every grant.",
+        "policy-scope": "An Allow statement grants only its actions, resources and principals.",
+    },
+    "userguide/amazon-s3-policy-keys": {
+        "policy-condition": "A statement applies exactly if all its conditions hold.",
+    },
+    "userguide/access-control-auth-workflow-object-operation": {
+        "other-account": "Another account has no access unless a policy or an ACL grants it.",
+    },
+    "userguide/acl-overview": {
+        "acl-scope": "An ACL grants only its permissions, and only for its bucket or version.",
+        "acl-grants": "A bucket or version has exactly the grants that were last set.",
+    },
+    "userguide/access-control-block-public-access": {
+        "block-public-acls": "With BlockPublicAcls, a request with a public ACL is refused.",
+        "ignore-public-acls": "With IgnorePublicAcls, a public ACL grants nothing.",
+        "block-public-policy": "With BlockPublicPolicy, a public policy is refused.",
+        "restrict-public-buckets": "With RestrictPublicBuckets, a public policy grants nothing.",
+        "policy-status": "GetBucketPolicyStatus reports whether the policy is public.",
+    },
+    "userguide/about-object-ownership": {
+        "acls-disabled": "With BucketOwnerEnforced, ACLs grant nothing and cannot be set.",
+    },
+    "userguide/specifying-s3-encryption": {
+        "server-encryption": "Responses report SSE-S3 if the request or the bucket asked for it.",
+    },
+    "userguide/ServerSideEncryptionCustomerKeys": {
+        "missing-customer-key": "Data with SSE-C is not read, copied or extended without a key.",
+        "wrong-customer-key": "Data with SSE-C is not read, copied or extended with another key.",
+        "customer-encryption": "Responses report the digest of an object's SSE-C key.",
+        "encryption-parameters": "Invalid or contradictory encryption headers are refused.",
+    },
+    "userguide/cors": {
+        "cors-refusal": "An origin is allowed only if a rule matches it, the method and headers.",
+        "cors-headers": "A response has the CORS headers of the first rule that matches.",
+    },
     "": {
+        "forwarded-address": "A client cannot choose its aws:SourceIp with X-Forwarded-For.",
+        "lock-parameters": "A retention needs both a mode and a date.",
+        "stored-setting": "A bucket reports the protective settings that were last stored.",
         "refused": "A valid request succeeds.",
         "status": "A successful request has its documented status code.",
         "future-date": "A presigned URL does not work an hour before its date.",
@@ -259,6 +312,27 @@ _RECORDINGS = {
     "part-order": "test_complete_multipart_parts_order",
     "object-size": "test_multipart_size_validation",
     "bucket-not-empty": "test_delete_versioned_bucket_with_objects",
+    "governance-retention": "test_s3_object_retention",
+    "governance-shortening": "test_object_lock_extend_duration",
+    "compliance-retention": "test_s3_object_retention_compliance_mode",
+    "compliance-shortening": "test_s3_object_retention_compliance_mode",
+    "compliance-mode": "test_s3_object_retention_compliance_mode",
+    "legal-hold": "test_delete_locked_object",
+    "default-retention": "test_bucket_config_default_retention",
+    "lock-state": "test_s3_copy_object_retention_lock",
+    "lock-versioning": "test_disable_versioning_on_locked_bucket",
+    "lock-configuration": "test_put_object_lock_configuration_exc",
+    "lock-required": "test_s3_object_retention_exc",
+    "lock-parameters": "test_s3_object_lock_mode_validation",
+    "stored-setting": "test_crud_public_access_block",
+    "acl-grants": "test_s3_object_acl",
+    "server-encryption": "test_s3_bucket_encryption_sse_s3",
+    "missing-customer-key": "test_object_retrieval_sse_c",
+    "wrong-customer-key": "test_object_retrieval_sse_c",
+    "customer-encryption": "test_put_object_lifecycle_with_sse_c",
+    "encryption-parameters": "test_put_object_validation_sse_c",
+    "cors-refusal": "test_cors_match_origins",
+    "cors-headers": "test_cors_match_headers",
 }
 # Rules in descending order of harm. All other rules guard access or retention, and are the worst.
 _HARM_TIERS = (
@@ -276,7 +350,7 @@ _HARM_TIERS = (
     # Few programs notice the difference.
     """status key-length default-type metadata-size redirect storage-class tag-count self-copy
     batch-size tag-limits null-version repeated-delete-marker list-owner list-echo upload-order
-    part-number part-size""".split(),
+    part-number part-size stored-setting policy-status lock-parameters cors-headers""".split(),
 )
 # These rules usually concern the whole store, so their differences do not name an operation.
 GENERAL_RULES = frozenset({"clock-skew", "default-type", "future-date", "null-version", "redirect"})

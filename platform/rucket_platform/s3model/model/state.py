@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from rucket_platform.s3model.model.content import Content
 
@@ -29,6 +29,78 @@ class Properties:
     metadata: dict[str, str] = field(default_factory=dict)
     tags: dict[str, str] = field(default_factory=dict)
     storage_class: str = "STANDARD"
+
+
+Grants: TypeAlias = frozenset[tuple[str, str]]
+"""The grantee and permission of each entry of an ACL, except the owner's entry."""
+
+
+class Retention(NamedTuple):
+    """A version's retention. The date of a default retention is approximate."""
+
+    mode: str
+    until: datetime
+    is_default: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """What protects a version, or the version that an upload will create.
+
+    Attributes:
+        owner: The caller that owns the version, or an empty string for the bucket's owner.
+        customer_key: The MD5 digest of the SSE-C key, if there is one.
+        is_encrypted: Whether the store must report SSE-S3.
+    """
+
+    retention: Retention | None = None
+    is_held: bool = False
+    grants: Grants = frozenset()
+    owner: str = ""
+    customer_key: str = ""
+    is_encrypted: bool = False
+
+
+@dataclass(slots=True)
+class Settings:
+    """What protects a bucket. Programs first undo the stricter defaults of Amazon S3.
+
+    Attributes:
+        statements: The statements of the bucket policy.
+        blocks: The public access blocks that are on.
+    """
+
+    statements: list[dict[str, Any]] = field(default_factory=list)
+    grants: Grants = frozenset()
+    blocks: frozenset[str] = frozenset()
+    ownership: str = ""
+    has_lock: bool = False
+    default_retention: dict[str, Any] = field(default_factory=dict)
+    is_encrypted: bool = False
+    cors_rules: list[dict[str, Any]] = field(default_factory=list)
+
+    @property
+    def has_acls(self) -> bool:
+        """Whether ACLs are enabled."""
+        return self.ownership != "BucketOwnerEnforced"
+
+
+@dataclass(slots=True)
+class Site:
+    """What is known about the store and its accounts. An empty string means unavailable.
+
+    Attributes:
+        domain: The domain below which the store serves virtual-hosted addresses.
+        owner_id: The canonical ID of the bucket's owner.
+        second_id: The canonical ID of the second account.
+        may_trust_client: Whether the store may be configured to treat the client as its proxy.
+    """
+
+    has_tls: bool = False
+    domain: str = ""
+    owner_id: str = ""
+    second_id: str = ""
+    may_trust_client: bool = False
 
 
 @dataclass(slots=True)
@@ -71,6 +143,7 @@ class Version:
     properties: Properties = Properties()
     parts: dict[int, int] | None = field(default_factory=dict)
     checksums: dict[str, str] = field(default_factory=dict)
+    protection: Protection = Protection()
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +168,7 @@ class Upload:
     replaced_parts: dict[int, Part] = field(default_factory=dict)
     is_open: bool = True
     is_completed: bool = False
+    protection: Protection = Protection()
 
     def set_part(self, number: int, part: Part) -> None:
         """Add a part, or replace the part with the same number."""
@@ -134,6 +208,8 @@ class Bucket:
         changed_s: When the latest write or deletion of each key started.
         has_tagging: Whether the store has shown that it supports tags.
         alternatives: The other states that all responses so far allow.
+        is_protected: Whether the program controls the bucket's protections.
+        neighbor: The program's other bucket, for copies between buckets.
     """
 
     name: str
@@ -149,6 +225,15 @@ class Bucket:
     cursor: Cursor | None = None
     has_tagging: bool = False
     alternatives: list[Bucket] = field(default_factory=list)
+    is_protected: bool = False
+    settings: Settings = field(default_factory=Settings)
+    site: Site = field(default_factory=Site)
+    neighbor: Bucket | None = field(default=None, repr=False, compare=False)
+
+    def named(self, parameters: dict[str, Any]) -> Bucket:
+        """Return the bucket of a request or of a copy's source, which is by default this bucket."""
+        is_other = self.neighbor and parameters.get("Bucket") == self.neighbor.name
+        return self.neighbor if self.neighbor and is_other else self
 
     def find(self, key: str, version_id: str | None = None) -> Version | None:
         """Return a version or delete marker, by default the newest."""

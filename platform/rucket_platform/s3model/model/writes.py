@@ -68,7 +68,7 @@ def check_write_conditions(bucket: Bucket, exchange: Exchange) -> None:
 def new_etag(exchange: Exchange, path: Path, *allowed: str) -> str:
     """Check the ETag of a write, and return the ETag that reads must report."""
     is_opaque = (exchange.found("ServerSideEncryption") or "").startswith("aws:kms")
-    if not (is_opaque and exchange.found(*path)):
+    if not ((is_opaque or exchange.has_opaque_etag) and exchange.found(*path)):
         exchange.expect("etag", path, *allowed)
     digest = (exchange.found(*path) or allowed[0]).strip('"')
     return f'"{digest}"'
@@ -120,24 +120,25 @@ def put_object(bucket: Bucket, exchange: Exchange) -> None:
 def copy_source(bucket: Bucket, exchange: Exchange) -> Version | None:
     """Return the source of a copy, or add the reason to refuse the copy."""
     named = exchange.given["CopySource"]
-    source = reads.find_version(bucket, exchange, named["Key"], named.get("VersionId"))
+    source = reads.find_version(bucket.named(named), exchange, named["Key"], named.get("VersionId"))
     if source:
         reads.check_conditions(exchange, source, "CopySource")
     return source
 
 
 def copy_object(bucket: Bucket, exchange: Exchange) -> None:
-    """Model CopyObject within the bucket."""
+    """Model CopyObject."""
     given, source = exchange.given, copy_source(bucket, exchange)
     requested, replaces = (
         requested_properties(exchange),
         given.get("MetadataDirective") == "REPLACE",
     )
     check_write_conditions(bucket, exchange)
-    if given["CopySource"]["Key"] == given["Key"] and not replaces:
+    is_local = bucket.named(given["CopySource"]) is bucket
+    if is_local and given["CopySource"]["Key"] == given["Key"] and not replaces:
         # A bucket's encryption settings or a new version can make the copy a change.
         is_plain = given.keys() == {"Key", "CopySource"} and "VersionId" not in given["CopySource"]
-        if is_plain and bucket.is_own and not bucket.versioning:
+        if is_plain and bucket.is_own and not (bucket.versioning or bucket.is_protected):
             exchange.must_refuse("self-copy", 400, "InvalidRequest")
         elif "VersionId" not in given["CopySource"] or source is bucket.find(given["Key"]):
             exchange.may_refuse(400, "InvalidRequest")

@@ -75,14 +75,17 @@ def _differences(results: Sequence[Result]) -> Iterator[Cause]:
         if len(names) <= _NAMES_MAX:
             yield from (_difference(status, name, seen[name]) for name in names)
         else:
-            title = f"{pattern} ({_some(name.split('/')[1] for name in names)})"
+            title = f"{pattern} ({_some(dict.fromkeys(name.split('/')[1] for name in names))})"
             yield _difference(status, title, [one for name in names for one in seen[name]])
 
 
 def _pattern(name: str) -> str:
-    """Replace the operation in the name of a difference with `*`."""
+    """Replace the operation and its variant in the name of a difference with `*`."""
     rule, *rest = name.split("/")
-    return "/".join([rule, "*", *rest[1:]]) if rest and rest[0][:1].isupper() else name
+    if not rest or not rest[0][:1].isupper():
+        return name
+    # The name of a refusal ends in the error code, which identifies its cause.
+    return "/".join([rule, "*", *(rest[1:] if rule == "refused" else ())])
 
 
 def _difference(

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from rucket_platform.verify.subject import Subject
 
 _VERDICTS = {ExitCode.PASSED: "Passed", ExitCode.FAILED: "Failed", ExitCode.UNJUDGED: "Incomplete"}
+_EXAMPLE_LENGTH_MAX = 160
 _OUTCOMES = {
     Status.FAILED: Outcome.FAILED,
     Status.UNCHECKED: Outcome.ERROR,
@@ -127,7 +128,9 @@ def report_files(run: Run) -> dict[str, str | bytes]:
 def _line(cause: Cause) -> str:
     is_unproven = cause.example and cause.status is Status.WARNING
     remark = " Amazon's behavior is unknown." if is_unproven else ""
-    return f"{cause.status}: {cause.title}: {cause.text}{remark}"
+    is_long = cause.example and len(cause.text) > _EXAMPLE_LENGTH_MAX
+    text = f"{cause.text[:_EXAMPLE_LENGTH_MAX]}..." if is_long else cause.text
+    return f"{cause.status}: {cause.title}: {text}{remark}"
 
 
 def _entry(difference: Difference) -> dict[str, str]:

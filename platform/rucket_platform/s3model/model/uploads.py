@@ -134,8 +134,6 @@ def _chosen_parts(exchange: Exchange, upload: Upload) -> dict[int, Part]:
     """Validate the list of parts, and return those that exist."""
     entries = exchange.given["MultipartUpload"]["Parts"]
     numbers = [entry["PartNumber"] for entry in entries]
-    if not numbers:
-        exchange.must_refuse("part-order", 400)
     if numbers != sorted(numbers):
         exchange.must_refuse("part-order", 400, "InvalidPartOrder")
     if len(set(numbers)) < len(numbers):  # AWS does not document a part that is listed twice.
@@ -163,6 +161,8 @@ def complete_upload(bucket: Bucket, exchange: Exchange) -> None:
         exchange.succeeded(200)
         return
     upload = _open_upload(bucket, exchange)
+    if not given["MultipartUpload"]["Parts"]:
+        exchange.must_refuse("part-order", 400)
     parts = _chosen_parts(exchange, upload) if upload else {}
     content = Content.join([part.content for part in parts.values()])
     writes.check_digests(exchange, content.body)

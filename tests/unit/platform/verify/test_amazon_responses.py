@@ -162,5 +162,12 @@ def test_a_batch_may_report_a_missing_version_as_an_error():
     assert store.read("data") == []
 
 
+@pytest.mark.parametrize(("status", "code"), [(400, "MalformedXML"), (404, "NoSuchUpload")])
+def test_an_empty_list_of_parts_for_a_missing_upload_has_two_valid_errors(status, code):
+    given = {"Key": "k", "UploadId": "missing", "MultipartUpload": {"Parts": []}}
+
+    assert Store().respond("CompleteMultipartUpload", given, status, code) == []
+
+
 def test_every_rule_with_evidence_has_an_address():
     assert all(bool(rule.url) == (rule.evidence != "none") for rule in RULES.values())

@@ -64,6 +64,7 @@ def test_each_difference_gets_one_line_and_the_worst_is_first():
 
 def test_many_operations_with_one_difference_share_a_line_but_not_an_entry_of_the_report():
     names = [f"anonymous/Operation{number}" for number in range(6)]
+    names.append("anonymous/Operation5/presigned")
     run = run_of(differs(*names))
 
     files = report_files(run)
@@ -72,6 +73,14 @@ def test_many_operations_with_one_difference_share_a_line_but_not_an_entry_of_th
     (check,) = json.loads(files["results.json"])["checks"]
     assert [one["name"] for one in check["differences"]] == names
     assert all(name in files["index.html"] for name in names)
+
+
+def test_a_long_example_is_shortened_only_on_the_terminal():
+    difference = Difference("tags/PutObject", "x" * 500)
+    run = run_of(Evidence("Seen.", Status.FAILED, differences=(difference,)))
+
+    assert max(map(len, summary_lines(run))) < 200
+    assert difference.text in report_files(run)["results.json"]
 
 
 def test_a_difference_fails_if_only_one_of_its_checks_is_accepted():

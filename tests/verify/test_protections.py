@@ -146,8 +146,8 @@ def rewrites_policies(change):
 
 
 def denies_only_reads(statement):
-    if statement.get("Action") == ["s3:PutObject"]:
-        statement["Action"] = ["s3:GetObject"]
+    if statement.get("Action") == "s3:PutObject":
+        statement["Action"] = "s3:GetObject"
 
 
 def deletion_lifts_holds(call, send):
@@ -332,6 +332,30 @@ def test_a_difference_counts_only_if_it_outlasts_the_propagation_of_a_setting(
 
     assert campaign.run([protected(ways.put("k"), *revoked)]).findings.keys() == names
     assert len(pauses) == 1
+
+
+def test_a_difference_that_could_not_be_repeated_in_time_is_not_checked(region, scratch, plant):
+    is_seen = threading.Event()
+
+    def publishes(call, send):
+        if call.caller:
+            is_seen.set()
+        return send(replace(call, flaw=""))
+
+    plant(publishes)
+    program = protected(ways.put("k"), ways.get("k", flaw="anonymous"))
+    with (
+        closing(Client([region.connection()], scratch.retries, scratch.stopping)) as client,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        patch.setattr(execution, "_PROPAGATION_S", 3600)
+        bucket = Bucket(scratch.bucket(region))
+        campaign = Campaign(client, lambda _: bucket, lambda: 0 if is_seen.is_set() else math.inf)
+        outcome = campaign.run([program])
+
+    (obstacle,) = outcome.obstacles
+    assert obstacle.startswith("GetObject (anonymous) returned 200 instead of 403")
+    assert outcome.findings == {}
 
 
 def test_a_script_repeats_protections_and_judges_the_result(campaign, plant, target, monkeypatch):

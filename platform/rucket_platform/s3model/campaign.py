@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 _WIDTH = 8
 _ATTEMPTS_MAX = 6
 _SAME_FAILURES_MAX = 3
+_SETTLED_RUNS_MAX = 3
 # Amazon's default quota was 100 buckets for many years.
 _SHRINKING_BUCKETS_MAX = 16
 
@@ -144,16 +145,27 @@ class Campaign:
         The second run waits after the changes that preceded the differences. If other differences
         are then in doubt, the third run waits after every change.
         """
-        executions = self._attempts(program, deadline_s)
-        for is_last in (False, True):
+        executions, run_count = self._attempts(program, deadline_s), 1
+        while True:
             last, known = executions[-1], {name for one in executions for name in one.findings}
-            changes = {change for name, (change, _) in last.doubts.items() if name not in known}
-            if not changes or last.is_out_of_time:
-                break
-            executions += self._attempts(
-                program, deadline_s, range(sys.maxsize) if is_last else changes
+            runs = executions if last.is_out_of_time else [last]
+            doubts = [
+                doubt for one in runs for name, doubt in one.doubts.items() if name not in known
+            ]
+            if doubts and last.is_out_of_time and not self.client.is_amazon:
+                text = "The time ran out before a second run could confirm this. Raise --timeout-s."
+                last.obstacles.append(f"{doubts[0][1].difference.text} {text}")
+            if not doubts or last.is_out_of_time or run_count == _SETTLED_RUNS_MAX:
+                return executions
+            if last.is_intact:
+                program = _leading_to([finding for _, finding in doubts])
+            run_count += 1
+            settled = (
+                range(sys.maxsize)
+                if run_count == _SETTLED_RUNS_MAX
+                else {change for change, _ in doubts}
             )
-        return executions
+            executions += self._attempts(program, deadline_s, settled)
 
     def _attempts(
         self, program: Program, deadline_s: Callable[[], float], settled: Container[int] = ()
@@ -218,3 +230,15 @@ class Campaign:
             if isinstance(place := self._places[needs], Exception):
                 raise place
             return place
+
+
+def _leading_to(findings: Sequence[Finding]) -> Program:
+    """Return a program up to its last finding, without the reads of unrelated keys."""
+    longest = max(findings, key=lambda finding: len(finding.actions))
+    keys = {one.key for finding in findings if isinstance(one := finding.actions[-1], Step)}
+    actions = [
+        one
+        for one in longest.actions
+        if not (isinstance(one, Step) and one.is_read) or one.tolerance or one.key in keys
+    ]
+    return replace(longest.program, actions=actions, later=())

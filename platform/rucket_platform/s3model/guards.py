@@ -82,6 +82,10 @@ def set_versioning(status: str) -> Step:
     return step("PutBucketVersioning", VersioningConfiguration={"Status": status})
 
 
+def _scalar(values: list[str]) -> str | list[str]:
+    return values[0] if len(values) == 1 else values
+
+
 def statement(effect: str, actions: str, resources: str, **elements: Any) -> dict[str, Any]:
     """Return a statement for everyone, unless `elements` has a principal.
 
@@ -90,15 +94,15 @@ def statement(effect: str, actions: str, resources: str, **elements: Any) -> dic
         resources: Patterns of keys, or `.` for the bucket. A leading `!` selects NotResource.
     """
 
-    def arns(scope: Scope) -> list[str]:
+    def arns(scope: Scope) -> object:
         paths = ("" if one == "." else f"/{one}" for one in resources.lstrip("!").split())
-        return [f"arn:aws:s3:::{scope.bucket.name}{path}" for path in paths]
+        return _scalar([f"arn:aws:s3:::{scope.bucket.name}{path}" for path in paths])
 
     names = [f"s3:{name}" for name in actions.lstrip("!").split()]
     return {
         "Effect": effect,
         "Principal": "*",
-        "Not" * actions.startswith("!") + "Action": names,
+        "Not" * actions.startswith("!") + "Action": _scalar(names),
         "Not" * resources.startswith("!") + "Resource": Symbol(arns),
     } | elements
 

@@ -251,6 +251,8 @@ def _object_lock() -> Iterator[Program]:
         *(put("hold", **HOLD), *optional([set_policy(denied)]), set_hold("hold", "OFF")),
         *(remove("k", 0, **BYPASS) for remove in REMOVERS),
         shift("k", _GOVERNANCE, -5, 0, **version("k", 0), **BYPASS),
+        *optional([set_policy(statement("Deny", "PutObjectRetention", "*"))]),
+        *(retain("hold", _GOVERNANCE), put("hold", **retention(_GOVERNANCE))),
         *(*optional([step("DeleteBucketPolicy")]), *before),
         later=after,
     )
@@ -266,6 +268,7 @@ def _object_lock() -> Iterator[Program]:
         *elsewhere([from_elsewhere(copy("copy", "locked")), head("copy")]),
         *elsewhere([*optional([set_lock()]), *enabled, set_versioning("Suspended")]),
         *elsewhere([put("null"), delete("null")]),
+        *(set_lock(1), from_elsewhere(copy("default", "source")), REMOVERS[0]("default", 0)),
     )
 
 
@@ -291,6 +294,8 @@ def _denying_policies() -> Iterator[Program]:
         *(deny("List*", "."), *listings(), deny("ListBucketVersions", "."), *listings()[:4]),
         *(deny("PutBucketVersioning PutBucketAcl", "."), set_versioning("Suspended")),
         *optional([step("PutBucketAcl", ACL="private")]),
+        *(deny("putobject getobject", "nothing secret/* more"), get(key), put(key)),
+        *elsewhere([deny("DeleteBucket", "."), step("DeleteBucket"), step("HeadBucket")]),
         is_public=False,
     )
     yield _with_policies(
@@ -392,6 +397,7 @@ def _policy_conditions() -> Iterator[Program]:
         for condition in fixed:
             steps += [when(effect, f"{_READ} PutObject", "k*", condition), *tries(**how)[:2]]
             steps += sent([put("k2"), put("k2", via="form")], **how)
+            steps += [] if how else [get("k", via="presigned"), copy("drop/copy", "k")]
             if NOWHERE in str(condition):
                 steps.append(get("k", ForwardedFor=Symbol(_forwarded), **how))
         for condition in on_headers:
@@ -646,6 +652,12 @@ def _copies_between_buckets() -> Iterator[Program]:
         *sent(guarded, **ANONYMOUS),
         *optional([set_policy(statement("Deny", "PutObject", "drop/*"))]),
         *(*guarded, *optional([step("DeleteBucketPolicy")])),
+        # A copy has the protections of its own bucket, and not those of its source.
+        *(
+            *elsewhere(optional([put("public", ACL="public-read")])),
+            *optional([guards.set_encryption()]),
+        ),
+        from_elsewhere(copy("private", "public")),
         *(*elsewhere([delete("k")]), from_elsewhere(copy("deleted", "k"))),
     )
 
@@ -661,6 +673,7 @@ def _virtual_hosts() -> Iterator[Program]:
     for flaw in ("anonymous", "wrong-secret", "expired"):
         tries = [get("k"), get("k", via="presigned"), put("k"), put("k", via="form"), delete("k")]
         steps += sent([*tries, step("ListObjectsV2"), delete_many(["k"])], flaw=flaw)
+    steps += [get("k", via=via, flaw="other-host") for via in ("header", "presigned")]
     steps += [on_upload("AbortMultipartUpload", "k-upload"), delete(keys[0]), delete_many(["k"])]
     yield protected(
         *(*probe([step("HeadBucket", **HOSTED)]), *sent(steps, **HOSTED)),

@@ -69,7 +69,9 @@ class Signer:
         if self.flaw == "added-query":
             pairs = [pair for pair in pairs if pair[0].startswith("X-Amz-")]
         path = url.path + "x" * (self.flaw == "other-key")
-        lines = [f"{name}:{' '.join(request.headers[name].split())}" for name in names]
+        headers = {**request.headers}
+        headers["host"] = "x" * (self.flaw == "other-host") + headers["host"]
+        lines = [f"{name}:{' '.join(headers[name].split())}" for name in names]
         query = urlencode(pairs, quote_via=quote)
         text = "\n".join([method, path, query, *lines, "", ";".join(names), payload])
         if self.flaw in {"other-header", "unsigned-header"}:

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 # Shares of the time limit. The remainder is for starting Python and writing the report.
 READING_SHARE = 0.25
 _ACCESS_SHARE = 0.12
-_PROTECTION_SHARE = 0.25
+_PROTECTION_SHARE = 0.33
 _BEHAVIOR_SHARE = 0.5
-_MODEL_SHARE = 0.6  # The protections and the behavior together.
+_MODEL_SHARE = 0.62  # The protections and the behavior together.
 _CONVERGENCE_SHARE = 1 / 6
 _CHECKS_END_SHARE = 0.78
 _MARGIN_SHARE = 0.04

@@ -21,6 +21,7 @@ FLAWS: dict[str, tuple[str, tuple[int | tuple[int, ...], *tuple[str, ...]]]] = {
     "long-lived": ("expiry-limit", ((400, 403),)),
     "other-method": ("altered-request", _MISMATCH),
     "other-key": ("altered-request", _MISMATCH),
+    "other-host": ("altered-request", _MISMATCH),
     "other-query": ("altered-request", _MISMATCH),
     "added-query": ("altered-request", _MISMATCH),
     "other-header": ("altered-request", _MISMATCH),

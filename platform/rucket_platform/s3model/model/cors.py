@@ -58,6 +58,9 @@ def check_headers(bucket: Bucket, exchange: Exchange) -> None:
     is_wildcard = "*" in rule["AllowedOrigins"]
     if not exchange.expect("cors-headers", _ORIGIN, exchange.given["Origin"], *["*"] * is_wildcard):
         return
+    vary = _names(exchange.found("Headers", "vary"))
+    if exchange.found(*_ORIGIN) != "*" and not vary & {"origin", "*"}:
+        exchange.report("cors-headers", "Vary does not name Origin, so a cache may mix up origins")
     if is_wildcard:
         path = ("Headers", "access-control-allow-credentials")
         exchange.expect("cors-headers", path, None, "false")
@@ -67,6 +70,9 @@ def check_headers(bucket: Bucket, exchange: Exchange) -> None:
         return
     exchange.expect("cors-headers", "HTTPStatusCode", 200, 204)
     _require_names(exchange, "allow-methods", {_method(exchange).lower()}, is_exact=False)
+    methods = _names(exchange.found("Headers", "access-control-allow-methods"))
+    if surplus := methods - _names(",".join(rule["AllowedMethods"])):
+        exchange.report("cors-refusal", f"the methods {sorted(surplus)} are allowed too")
     requested = _names(exchange.given.get("RequestHeaders"))
     _require_names(exchange, "allow-headers", requested, is_exact=False)
     if "MaxAgeSeconds" in rule:

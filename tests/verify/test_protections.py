@@ -223,7 +223,7 @@ def test_rucket_passes_every_check_and_nothing_is_left(run, scratch, target):
             rewrites_policies(lambda one: one.pop("Condition", None)),
             "policy-condition/GetObject",
         ),
-        slow("ACLs", changes(on("CopyObject"), ACL="public-read"), "acl-scope/GetObject"),
+        slow("ACLs", changes(on("CopyObject"), ACL="public-read"), "anonymous/GetObject"),
         slow(
             "Public access blocks", forgets_block("BlockPublicAcls"), "block-public-acls/CopyObject"
         ),

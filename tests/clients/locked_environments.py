@@ -210,6 +210,7 @@ Client = PythonClient | GoClient | JavaScriptClient | JavaClient
 BOTO3_CURRENT = PythonClient("boto3_current", "boto3")
 BOTO3_BEFORE_CHECKSUMS = PythonClient("boto3_before_checksums", "boto3")
 S3FS = PythonClient("s3fs", "s3fs")
+MOTO = PythonClient("moto", "moto")
 AWS_CLI = PythonClient("aws_cli", "awscli", "aws")
 OBSTORE = PythonClient("obstore", "obstore")
 DELTA_RS = PythonClient("deltalake", "deltalake")

@@ -16,6 +16,7 @@ _USED_INTERNALS = {
     *("aiohttp", "awscrt", "botocore", "kafka-python", "locust", "msgspec", "pika"),
     *("prometheus-client", "pulumi", "pysyncobj", "starlette", "testcontainers", "typer"),
 }
+_GUEST_EXTRAS = {"pytest", "testcontainers"}
 
 
 def _locked() -> dict[str, set[str]]:
@@ -61,7 +62,8 @@ def test_the_lowest_versions_are_those_that_are_tried() -> None:
 
 def test_dependencies_with_used_internals_have_upper_bounds_that_admit_the_lock() -> None:
     project = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"]
-    groups = [project["dependencies"], *project["optional-dependencies"].values()]
+    extras = project["optional-dependencies"]
+    groups = [project["dependencies"], *(extras[name] for name in extras.keys() - _GUEST_EXTRAS)]
     declared = [Requirement(text) for group in groups for text in group]
     lock = (_LOCKS / "dev.txt").read_text()
     locked = dict(re.findall(r"^([a-z0-9-]+)==(\S+)", lock, re.MULTILINE))
@@ -71,3 +73,12 @@ def test_dependencies_with_used_internals_have_upper_bounds_that_admit_the_lock(
         if each.name in _USED_INTERNALS:
             assert locked[each.name] in each.specifier, each
             assert "9999" not in each.specifier, each
+
+
+def test_the_extras_for_other_projects_have_no_upper_bounds() -> None:
+    extras = tomllib.loads((_ROOT / "pyproject.toml").read_text())["project"][
+        "optional-dependencies"
+    ]
+    declared = [Requirement(text) for name in _GUEST_EXTRAS for text in extras[name]]
+
+    assert [str(each) for each in declared if "9999" not in each.specifier] == []

@@ -22,6 +22,10 @@ jobs:
           - name: known vulnerabilities
             command: make audit
             minutes: 10
+          # A failure here does not block a release. It shows which bound cannot be raised yet.
+          - name: newest releases, regardless of upper bounds
+            command: .ci/versions unbounded
+            minutes: 30
           - name: conformance, the whole suite
             command: make conformance SUITE=https://github.com/ceph/s3-tests ARGS="--select all --allow-skips --report dist/conformance-all"
             minutes: 60

@@ -25,7 +25,7 @@ from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.clients.pinned_endpoint import PinnedEndpoint
 from rucket_platform.clients.s3 import Buckets, s3_client
-from rucket_platform.errors import NodeStartFailed
+from rucket_platform.errors import NodeStartFailed, TargetError
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
@@ -113,6 +113,11 @@ class RucketContainer(DockerContainer):
         **options: Any,
     ) -> None:
         super().__init__(image, **{**_HARDENED, **options})
+        if not isinstance(getattr(self, "ports", None), dict):
+            raise TargetError(
+                f"RucketContainer cannot publish its ports on {publish_address} with this version "
+                "of testcontainers. Upgrade Rucket, or install 'testcontainers>=4.15,<4.16'"
+            )
         self._access_key_id = access_key_id or "root-" + secrets.token_hex(6)
         self._secret_access_key = secret_access_key or secrets.token_hex(20)
         self._s3_region = s3_region

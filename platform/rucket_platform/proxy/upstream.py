@@ -54,6 +54,11 @@ class Upstream:
     """A pool of connections to the store. The proxy forwards requests to no other server."""
 
     def __init__(self, settings: UpstreamSettings) -> None:
+        if not hasattr(aiohttp.ClientRequest, "_continue"):
+            raise TargetError(
+                f"the fault proxy does not work with aiohttp {aiohttp.__version__}. Upgrade "
+                "Rucket, or install 'aiohttp>=3.14,<3.15'"
+            )
         self._url = _parse_endpoint(settings.endpoint)
         self._secret_key = settings.secret_key
         self._credentials = settings.credentials

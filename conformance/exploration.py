@@ -64,7 +64,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
 
-    from rucket_platform.s3model.sites import Means
+    from rucket_platform.s3model.means import Means
     from rucket_platform.s3model.steps import Program
     from rucket_platform.targets.target import Target
 

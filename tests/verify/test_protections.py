@@ -15,11 +15,11 @@ from rucket_platform.clients.s3 import Buckets
 from rucket_platform.s3model import execution, guards, scripts, ways
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.client import Client
+from rucket_platform.s3model.means import Means
 from rucket_platform.s3model.model.exchange import Call, Response
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.protections import protected
 from rucket_platform.s3model.random_programs import random_protected_program
-from rucket_platform.s3model.sites import Means
 from rucket_platform.s3model.steps import Needs, elsewhere, from_elsewhere, step
 from rucket_platform.targets.local_server import UserSpec, local_server
 from rucket_platform.verify.results import Status
@@ -401,7 +401,8 @@ def test_no_program_can_request_a_long_compliance_retention(campaign, plant):
 
 @pytest.mark.slow
 def test_the_cleanup_removes_what_it_can_and_says_until_when_the_rest_is_locked(scratch, region):
-    client, until = scratch.client(region.connection()), datetime(2101, 2, 3, 4, 5, 6, tzinfo=UTC)
+    client = scratch.client(region.connection(), has_sdk_checksums=True)
+    until = datetime(2101, 2, 3, 4, 5, 6, tzinfo=UTC)
     held, locked = (scratch.bucket(region, is_protected=True, has_lock=True) for _ in range(2))
     client.put_object(Bucket=held, Key="k", ObjectLockLegalHoldStatus="ON")
     denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:*"}

@@ -8,6 +8,7 @@ ways             the ways of writing and reading an object
 selection        the fixed programs that `rucketctl verify` runs
 guards           the steps that set protections, and the ways of getting past them
 protections      the fixed programs that check protections
+means            the user's options for checking protections
 sites            finds out whether a store has virtual-hosted addresses and a second account
 random_programs  generates programs from a seed
 execution        runs one program against the store and the model

@@ -93,6 +93,8 @@ def statement(effect: str, actions: str, resources: str, **elements: Any) -> dic
         actions: Actions without `s3:`, separated by spaces. A leading `!` selects NotAction.
         resources: Patterns of keys, or `.` for the bucket. A leading `!` selects NotResource.
     """
+    # NotResource covers the bucket itself. With a wildcard, it could lock out the cleanup.
+    assert actions == "GetObject" or not resources.startswith("!")
 
     def arns(scope: Scope) -> object:
         paths = ("" if one == "." else f"/{one}" for one in resources.lstrip("!").split())

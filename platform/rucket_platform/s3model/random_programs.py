@@ -280,13 +280,14 @@ class _ProtectionGenerator(_Generator):
 
     def _statement(self) -> dict[str, Any]:
         actions = "GetObject GetObjectVersion Get* PutObject Put* DeleteObject Delete* *Tagging *"
-        resources = ("*", "dir/*", "a*", "a", "dir?", "!dir/*")
+        resources = ("*", "dir/*", "a*", "a", "dir?")
         conditions = (
             {"StringLike": {"aws:Referer": "https://a.*"}},
             {"Null": {"aws:Referer": "true"}},
             {"NotIpAddress": {"aws:SourceIp": NOWHERE}},
         )
         chosen = self.random.choice(actions.split()), self.random.choice(resources)
+        chosen = ("GetObject", "!dir/*") if self._chance(0.1) else chosen
         return guards.statement(
             self.random.choice(("Allow", "Allow", "Deny")),
             *(("ListBucket", ".") if self._chance(0.2) else chosen),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 import secrets
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -14,27 +13,9 @@ from rucket_platform.s3model.model.state import Site
 if TYPE_CHECKING:
     from rucket_platform.s3model.client import Client
     from rucket_platform.s3model.model.exchange import Response
-    from rucket_platform.targets.target import Account
 
 # Rucket's default. The name appears only in the Host header, and is never resolved.
 _LOCAL_DOMAIN = "s3.localhost"
-
-
-@dataclass(frozen=True, slots=True)
-class Means:
-    """What the user has provided for checking protections.
-
-    Attributes:
-        second: The key of another account.
-        domain: The domain for virtual-hosted addresses, if it is not the endpoint's host.
-        may_wait: Whether checks may wait for a retention to end.
-        may_trust_client: Whether the store may be configured to treat the client as its proxy.
-    """
-
-    second: Account | None = None
-    domain: str = ""
-    may_wait: bool = False
-    may_trust_client: bool = False
 
 
 def discover(client: Client, bucket: str, deadline_s: float) -> Site:

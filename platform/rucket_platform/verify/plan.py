@@ -9,7 +9,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING
 
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.s3model.sites import Means
+from rucket_platform.s3model.means import Means
 from rucket_platform.verify import node_checks
 from rucket_platform.verify.certificate_checks import check_certificate
 from rucket_platform.verify.client_checks import check_retries, check_sdk_checksums

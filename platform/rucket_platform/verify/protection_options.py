@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.s3model.sites import Means
+from rucket_platform.s3model.means import Means
 from rucket_platform.targets.aws_configuration import AwsConfiguration
 
 if TYPE_CHECKING:

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.client import Client
+from rucket_platform.s3model.means import Means
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.protections import PROTECTIONS, RETENTION_EXPIRY, SECOND_ACCOUNT
 from rucket_platform.s3model.scripts import file_name, script
 from rucket_platform.s3model.selection import FEATURES
-from rucket_platform.s3model.sites import Means
 from rucket_platform.s3model.steps import Needs
 from rucket_platform.verify.race_checks import Races
 from rucket_platform.verify.results import Area, Difference, Evidence, Status

@@ -3,13 +3,12 @@
 # This template is tested against mocks only. It has not run on AWS.
 config:
   aws:region: eu-central-1 # do not change this after the first `up`
-  aws:skipMetadataApiCheck: "true"
   rucket:aws:
     ssh_public_key: "" # your public key, such as the contents of ~/.ssh/id_ed25519.pub
     operators: [] # networks from which you deploy, such as 203.0.113.7/32
     clients: [] # networks that may connect to the load balancers
     on_call: [] # ARNs of users and roles that may restart the machines
-    instance_type: m7g.large
+    instance_type: m7g.large # a Nitro type. Three of these exceed AWS's default quota of 5 vCPUs.
     disk_gib: 500
   rucket:topology:
     substrate: hosts

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import pulumi
 import pulumi_aws as aws
 from firewall import create_rules
+from instance_types import InstanceType, choose_instance_types
 from load_balancer import create_load_balancer, uses_tls
 from machines import Machine, attach_disks, create_instance, prepare_machine
 from network import Network, create_network
@@ -22,6 +23,7 @@ from resizing import RollingResize
 from roles import create_on_call_role
 from settings import AwsSettings, read_settings
 from sites import Site, plan_sites
+from vcpu_quota import check_vcpu_quota
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.errors import TopologyError
@@ -66,7 +68,7 @@ def _options(connectivity: Sequence[pulumi.Resource], topology: Topology) -> pul
 
 
 def _prepare_machines(
-    network: Network, topology: Topology, settings: AwsSettings
+    network: Network, topology: Topology, settings: AwsSettings, types: Mapping[str, InstanceType]
 ) -> dict[str, Machine]:
     site = network.site
     key = aws.kms.Key(
@@ -76,7 +78,10 @@ def _prepare_machines(
         enable_key_rotation=True,
     )
     machines = [
-        prepare_machine(node, topology, network, settings, key) for node in site.region.nodes
+        prepare_machine(
+            node, topology, network, settings, key, instance_type=types[topology.host_of(node).name]
+        )
+        for node in site.region.nodes
     ]
     return {machine.host.name: machine for machine in machines}
 
@@ -120,14 +125,20 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
 
     Raises:
         TopologyError: This program cannot deploy the topology.
+        RunError: An instance type is unsuitable, or the account's vCPU quota is too low.
     """
     sites = plan_sites(topology, settings, pulumi.runtime.config.get_config("aws:region"))
+    types: dict[str, InstanceType] = {}
+    for site in sites:
+        planned = choose_instance_types(site, settings)
+        check_vcpu_quota(site, planned)
+        types |= planned
     networks = [create_network(site, topology) for site in sites]
     connectivity: list[pulumi.CustomResource] = [*connect_regions(topology, networks)]
     machines: dict[str, Machine] = {}
     for network in networks:
         connectivity += [*network.routes, *create_rules(network, sites, topology, settings)]
-        machines |= _prepare_machines(network, topology, settings)
+        machines |= _prepare_machines(network, topology, settings, types)
     instances, addresses = _create_instances(machines, connectivity, topology, settings)
     dns_names = {
         network.site.region.name: create_load_balancer(network, instances, topology, settings)

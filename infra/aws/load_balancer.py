@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pulumi
 import pulumi_aws as aws
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    import pulumi
     from network import Network
     from settings import AwsSettings
     from sites import Site
@@ -53,6 +53,8 @@ def create_load_balancer(
         # Client addresses are preserved. If two zones routed to one node, two connections from the
         # same NAT address and port would collide there and be reset.
         enable_cross_zone_load_balancing=settings.cross_zone,
+        # AWS refuses a public load balancer until the VPC has an internet gateway.
+        opts=pulumi.ResourceOptions(depends_on=network.routes),
     )
     group = aws.lb.TargetGroup(
         site.name,

@@ -20,6 +20,7 @@ from rucket_platform.topology import DataRemoval
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from instance_types import InstanceType
     from network import Network
     from settings import AwsSettings
 
@@ -74,7 +75,13 @@ class Machine:
 
 
 def prepare_machine(
-    node: Node, topology: Topology, network: Network, settings: AwsSettings, key: aws.kms.Key
+    node: Node,
+    topology: Topology,
+    network: Network,
+    settings: AwsSettings,
+    key: aws.kms.Key,
+    *,
+    instance_type: InstanceType,
 ) -> Machine:
     """Create the disks, the addresses and the SSH key of a node's host.
 
@@ -119,13 +126,11 @@ def prepare_machine(
         network_interface=interface.id,
         opts=pulumi.ResourceOptions(depends_on=network.routes),
     )
-    instance_type = settings.instance_types.get(host.name, network.site.instance_type)
-    described = aws.ec2.get_instance_type(region=region, instance_type=instance_type)
     return Machine(
         host=host,
         network=network,
-        instance_type=instance_type,
-        architecture="arm64" if "arm64" in described.supported_architectures else "x86_64",
+        instance_type=instance_type.name,
+        architecture=instance_type.architecture,
         key=key,
         disks=tuple(disks),
         interface=interface,

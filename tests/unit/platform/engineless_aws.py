@@ -4,6 +4,9 @@ The argument is a JSON object with these fields:
 
 - `config`: the configuration in the stack file.
 - `instances`: the type, state and optional tags of the existing instances, by host name.
+- `other_instances`: the instances that are not in the stack. Each has its `region` and its
+  values for EC2's filters, such as `instance-type`.
+- `vcpu_quotas`: the quota by AWS region, or null if it may not be read. The default is ample.
 - `unsafe_hosts`: the hosts whose nodes fail `ok-to-stop`.
 - `preview`: whether the run is a preview.
 
@@ -35,6 +38,8 @@ _HOST_KEY = {
     "public_key_openssh": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIEEI\n",
 }
 _IMAGES = {"debian-12-backports-arm64-2": "ami-backports", "debian-12-arm64-1": "ami-1"}
+_VCPUS = {"xlarge": 4, "2xlarge": 8}
+_XEN_FAMILIES = {"t2", "m3", "m4", "c3", "c4", "r3", "r4", "i2", "i3", "d2", "h1", "x1"}
 
 
 class Cloud(Engine):
@@ -44,6 +49,9 @@ class Cloud(Engine):
         super().__init__()
         self._hosts = [host["name"] for host in scenario["config"]["rucket:topology"]["hosts"]]
         self._instances = scenario.get("instances", {})
+        self._quotas = scenario.get("vcpu_quotas", {})
+        self._default_region = scenario["config"].get("aws:region")
+        self._filter_values = _filter_values(scenario)
         self.types, self.outputs, self.events = {}, {}, []
 
     def new_resource(self, args):
@@ -83,33 +91,66 @@ class Cloud(Engine):
 
     def call(self, args):
         name = _snake_key(args.token.rpartition(":")[2])
-        result = self.look_up(name, _snake_case(args.args))
+        try:
+            result = self.look_up(name, _snake_case(args.args))
+        except PermissionError as error:
+            return {}, [("", str(error))]
         return {re.sub("_(.)", lambda m: m[1].upper(), key): result[key] for key in result}
 
     def look_up(self, name, arguments):
         filters = {each["name"]: each["values"] for each in arguments.get("filters", ())}
+        region = arguments.get("region") or self._default_region
         match name:
             case "get_instance_type":
-                is_arm = re.match(r"\w\dg", arguments["instance_type"])
-                return {"supported_architectures": ["arm64" if is_arm else "x86_64"]}
+                family, size = arguments["instance_type"].split(".")
+                is_arm = re.match(r"\w\dg", family)
+                return {
+                    "supported_architectures": ["arm64" if is_arm else "x86_64"],
+                    "default_vcpus": _VCPUS.get(size, 2),
+                    "hypervisor": "xen" if family in _XEN_FAMILIES else "nitro",
+                }
+            case "get_service_quota":
+                assert (arguments["service_code"], arguments["quota_code"]) == ("ec2", "L-1216C47A")
+                if (quota := self._quotas.get(region, 1000)) is None:
+                    raise PermissionError("AccessDeniedException")
+                return {"value": float(quota)}
             case "get_ami":
                 image = next(x for x in _IMAGES if any(fnmatch(x, y) for y in filters["name"]))
                 suffix = f"-{arguments['region']}" if arguments.get("region") else ""
                 return {"id": _IMAGES[image] + suffix}
             case "get_instances":
-                (interface,) = filters["network-interface.network-interface-id"]
-                host = interface.removeprefix("NetworkInterface-")
-                state = self._instances.get(host, (None, None))[1]
-                is_found = state in arguments["instance_state_names"] and self._is_in(
-                    host, arguments
-                )
-                return {"ids": [host] if is_found else []}
-        assert self._is_in(arguments["instance_id"], arguments)
-        instance_type, state, *tags = self._instances[arguments["instance_id"]]
-        return {"instance_type": instance_type, "instance_state": state, "tags": dict(*tags)}
+                filters |= {"region": [region], "state": arguments["instance_state_names"]}
+                return {
+                    "ids": [
+                        instance_id
+                        for instance_id, values in self._filter_values.items()
+                        if all(values.get(key) in wanted for key, wanted in filters.items())
+                    ]
+                }
+        values = self._filter_values[arguments["instance_id"]]
+        assert values["region"] == region
+        return {
+            "instance_type": values["instance-type"],
+            "instance_state": values["state"],
+            "tags": dict(*self._instances.get(arguments["instance_id"], ())[2:]),
+        }
 
-    def _is_in(self, host, arguments):
-        return self.given[f"NetworkInterface {host}"].get("region") == arguments.get("region")
+
+def _filter_values(scenario):
+    """Return the values that EC2's filters compare, by instance ID."""
+    hosts = {host["name"]: host for host in scenario["config"]["rucket:topology"]["hosts"]}
+    instances = {
+        name: {
+            "region": re.search(r"zone=([a-z-]+\d+)", hosts[name]["location"])[1],
+            "instance-type": instance_type,
+            "state": state,
+            "tag:Name": name,
+            "network-interface.network-interface-id": f"NetworkInterface-{name}",
+        }
+        for name, (instance_type, state, *_) in scenario.get("instances", {}).items()
+    }
+    instances |= {f"i-{n}": one for n, one in enumerate(scenario.get("other_instances", ()))}
+    return {key: {"state": "running", "tenancy": "default"} | one for key, one in instances.items()}
 
 
 def _snake_key(key):
@@ -190,7 +231,7 @@ def main():
     cloud, exports, error = Cloud(scenario), {}, None
     if not os.environ.get("RUCKET_TEST_AWS_SDK"):
         aws = ModuleType("aws")
-        for name in ("ec2", "ebs", "iam", "kms", "lb", "vpc"):
+        for name in ("ec2", "ebs", "iam", "kms", "lb", "servicequotas", "vpc"):
             setattr(aws, name, Package("aws", cloud))
         sys.modules |= {"pulumi_aws": aws, "pulumi_tls": Package("tls", cloud)}
     _replace_ssh(cloud, scenario.get("unsafe_hosts", ()))
@@ -205,14 +246,15 @@ def main():
     pulumi.export = lambda name, value: pulumi.Output.from_input(value).apply(
         lambda known: exports.update({name: known})
     )
+    warnings = []
+    pulumi.log.warn = lambda message, *_: warnings.append(message)
     try:
         pulumi.runtime.test(lambda: runpy.run_path(str(INFRA / "aws"), run_name="__main__"))()
     except pulumi.RunError as refusal:
         error = str(refusal)
     recorded = {key: getattr(cloud, key) for key in ("given", "types", "outputs", "events")}
-    print(
-        json.dumps({**recorded, **monitor.report, "exports": exports, "error": error}, default=str)
-    )
+    outcome = {"exports": exports, "error": error, "warnings": warnings}
+    print(json.dumps({**recorded, **monitor.report, **outcome}, default=str))
 
 
 if __name__ == "__main__":

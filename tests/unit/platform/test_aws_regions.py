@@ -88,6 +88,7 @@ def test_the_preflight_check_and_prometheus_reach_their_targets(three_regions):
 def test_hosts_reach_only_the_ports_that_they_need_on_each_other(three_regions):
     network = AwsNetwork(three_regions)
 
+    assert network.hosts.keys() == {*HOSTS, "ap-a"}
     for source, target in permutations(network.hosts, 2):
         expected = (
             {9002, 9003} if source[:2] == target[:2] else {9104 if target == "ap-a" else 9004}
@@ -104,6 +105,7 @@ def test_only_listed_networks_reach_the_deployment_and_nodes_reach_no_outsider(t
     def open_ports(address):
         return [network.open_ports(one, address) for one in (OPERATOR, CLIENT, STRANGER)]
 
+    assert (len(network.hosts), len(network.balancers)) == (7, 3)
     for host in network.hosts.values():
         assert open_ports(host.public) == [{22, 9000}, set(), set()]
         assert network.open_ports(host, STRANGER.public) == set()
@@ -115,6 +117,7 @@ def test_each_load_balancer_reaches_only_the_s3_port_of_its_own_region(three_reg
     network = AwsNetwork(three_regions)
     regions = {"rucket": "eu", "rucket-us-east-1": "us", "rucket-ap-southeast-1": "ap"}
 
+    assert network.hosts.keys() == {*HOSTS, "ap-a"}
     for balancer, region in regions.items():
         for name, host in network.hosts.items():
             ports = network.open_ports(network.balancers[balancer], host.private)
@@ -197,6 +200,15 @@ def test_adding_regions_changes_no_cloud_resource_of_a_released_stack(three_regi
     }
 
     assert {title: three_regions["given"].get(title) for title in kept} == kept
+
+
+def test_each_load_balancer_waits_for_the_internet_gateway_of_its_vpc(three_regions):
+    def ancestors(title):
+        parents = three_regions["dependencies"].get(title, ())
+        return {one for parent in parents for one in (parent, *ancestors(parent))}
+
+    for name in ("rucket", "rucket-us-east-1", "rucket-ap-southeast-1"):
+        assert f"InternetGateway {name}" in ancestors(f"LoadBalancer {name}")
 
 
 def test_regions_that_exchange_no_traffic_are_not_connected():

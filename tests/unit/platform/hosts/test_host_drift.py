@@ -64,13 +64,19 @@ def test_a_removed_file_of_a_node_is_restored(plan, tmp_path, path):
     def config():
         return nodes.HostNodes().observe(plan).observation.config
 
+    def content():
+        file = tmp_path / path
+        return file.readlink() if file.is_symlink() else (file.read_bytes(), file.stat().st_mode)
+
+    original = content()
     assert config() is ConfigStatus.AS_DECLARED
     (tmp_path / path).unlink()
     assert config() is not ConfigStatus.AS_DECLARED
 
     nodes.HostNodes().ensure(plan)
 
-    assert os.path.lexists(tmp_path / path)
+    assert content() == original
+    assert config() is ConfigStatus.AS_DECLARED
 
 
 def test_removal_stops_a_node_whose_settings_are_gone(plan, systemd):

@@ -92,13 +92,19 @@ def test_an_acceptance_that_hides_nothing_is_reported(read):
 
 
 def test_the_first_failure_ends_the_run_without_waiting_for_other_checks():
-    runner, release = Runner(stops_at_failure=True), threading.Event()
-    hung = Check(Area.LOAD, "", "hung", lambda: release.wait() and Evidence("late"))
+    runner, release, has_ended = Runner(stops_at_failure=True), threading.Event(), threading.Event()
 
-    runner.run([[hung], [check(Status.FAILED), check()]], None)
+    def hang():
+        release.wait(30)  # If the runner waits for this check, the test fails instead of hanging.
+        has_ended.set()
+        return Evidence("late")
+
+    runner.run([[Check(Area.LOAD, "", "hung", hang)], [check(Status.FAILED), check()]], None)
     runner.run([[check()]], None)
+    has_waited = has_ended.is_set()
     release.set()
 
+    assert not has_waited
     assert [one.status for one in runner.results].count(Status.UNCHECKED) == 3
 
 

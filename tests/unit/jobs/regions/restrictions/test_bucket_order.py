@@ -289,6 +289,7 @@ async def test_removing_expiry_rules_overtakes_objects(sites, version):
     eu, us, link = await pair(sites, version)
     await eu.configure(documents.LIFECYCLE, b"rules")
     await deliver_all(eu, us)
+    assert documents.LIFECYCLE in us.bucket().configurations
     await eu.put("backlog")
     await eu.configure(documents.LIFECYCLE, None)
     await link.run_lane()

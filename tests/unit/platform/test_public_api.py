@@ -1,8 +1,10 @@
-"""The names that `rucket_platform` exports, and the example program of the manual."""
+"""The public Python API, its reference page, and the example program of the manual."""
 
 import json
+import re
 import subprocess
 import sys
+import tomllib
 from importlib.resources import files
 
 import pulumi
@@ -13,6 +15,38 @@ from rucket_platform.settings_file.stack_fields import sections
 from tests.support.paths import REPOSITORY
 
 EXAMPLE = REPOSITORY / "docs/examples/pulumi/__main__.py"
+_ROW = re.compile(r"^\| `(rucket[\w.]*)` \|([^|]*)\|", re.MULTILINE)
+_IMPORT = re.compile(r"^ *from (rucket[\w.]*) import (\([^)]*\)|[\w, ]+)", re.MULTILINE)
+# What the Pulumi programs and the manuals of all releases up to 0.4.0 import. Never remove a name.
+RELEASED_IMPORTS = """
+from rucket_platform import Host, Node, Region, Stack, deploy
+from rucket_platform.components.deployment import Deployment, DeploymentArgs
+from rucket_platform.components.host_address import HostAddress, with_addresses
+from rucket_platform.components.kubernetes_region import IMAGE
+from rucket_platform.containers import RucketContainer
+from rucket_platform.errors import SubstrateError, TopologyError
+from rucket_platform.fixtures.mock import mock_s3
+from rucket_platform.hosts.machine_restart import MachineRestart
+from rucket_platform.hosts.release import RELEASE, release_name
+from rucket_platform.provider.host_secrets import HostSecretsKind
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
+from rucket_platform.settings_file.cluster_section import CLUSTER
+from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.stacks.program import deploy_stack_file
+from rucket_platform.topology import DataRemoval, Host, Node, Region, Topology
+"""
+
+
+def names_in(pattern, text):
+    """Return pairs of a module and a name. The name is empty if only the module is listed."""
+    return {
+        (module, name)
+        for module, names in pattern.findall(text)
+        for name in re.findall(r"\w+", names) or [""]
+    }
+
+
+PUBLISHED = names_in(_ROW, (REPOSITORY / "docs/reference/python-api.md").read_text())
 
 
 def run(*arguments):
@@ -41,6 +75,39 @@ def test_the_example_declares_the_same_two_replicating_regions_as_a_stack_file()
 
 def test_the_manual_shows_the_example():
     assert EXAMPLE.read_text() in (REPOSITORY / "docs/guides/deploy.md").read_text()
+
+
+def test_every_published_name_can_be_imported():
+    lines = [f"from {m} import {name}" if name else f"import {m}" for m, name in sorted(PUBLISHED)]
+
+    result = subprocess.run(
+        [sys.executable, "-c", "\n".join(lines)], capture_output=True, text=True, check=False
+    )
+
+    assert result.returncode == 0, result.stderr
+
+
+def test_everything_that_released_and_current_programs_import_is_published():
+    patterns = ("infra/*.py", "infra/aws/*.py", "platform/*/resources/templates/*.py.txt")
+    patterns += ("docs/getting-started/*.md", "docs/guides/*.md", "docs/examples/*/*.py")
+    released = names_in(_IMPORT, RELEASED_IMPORTS)
+
+    for pattern in patterns:
+        texts = [file.read_text() for file in REPOSITORY.glob(pattern)]
+        assert texts, pattern
+        assert names_in(_IMPORT, "\n".join(texts)) - PUBLISHED == set(), pattern
+    assert ("rucket_platform.topology", "Topology") in released
+    assert released - PUBLISHED == set()
+
+
+def test_the_exported_names_and_the_entry_points_are_published():
+    project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
+    targets = [*project["scripts"].values(), *project["entry-points"]["pytest11"].values()]
+
+    exported = {name for module, name in PUBLISHED if module == "rucket_platform"}
+
+    assert exported == set(rucket_platform.__all__)
+    assert {target.partition(":")[::2] for target in targets} - PUBLISHED == set()
 
 
 def test_every_model_is_public_and_typed():

@@ -85,7 +85,6 @@ nav:
       - Use:
           - guides/buckets.md
           - guides/permissions.md
-          - guides/iam.md
           - guides/single-sign-on.md
           - guides/declarations.md
           - guides/encryption.md
@@ -105,6 +104,7 @@ nav:
       - reference/rucketctl.md
       - reference/settings.md
       - reference/stack-file.md
+      - reference/python-api.md
       - reference/metrics.md
       - reference/alerts.md
       - reference/log-messages.md
@@ -115,6 +115,10 @@ nav:
       - reference/s3-rules.md
       - reference/consistency.md
       - reference/region-guarantees.md
+      - reference/authorization.md
+      - guides/iam.md
+      - reference/storage.md
+      - reference/minio.md
       - reference/mc.md
       - reference/performance.md
   - Internals:

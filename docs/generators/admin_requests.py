@@ -171,7 +171,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
                 "Returns a page of the requester's `service_keys`. Set `user` to list another "
                 "user's keys, or `all=true` to list the keys of all users. To get the next page, "
                 "pass the value of `next` as `after`. Users do not need admin permissions to "
-                "manage [their own keys](../guides/permissions.md#who-may-manage-keys)."
+                "manage [their own keys](authorization.md#who-may-manage-keys)."
             ),
             None,
         ),
@@ -220,10 +220,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "PATCH /_admin/v1/buckets/{name}/compatibility",
-            (
-                "Changes the bucket's "
-                "[MinIO behaviors](../getting-started/moving-from-minio.md#the-minio-profile)."
-            ),
+            ("Changes the bucket's [MinIO behaviors](minio.md#the-minio-profile)."),
             CompatibilityChange,
         ),
         (

@@ -13,7 +13,7 @@ from tests.minio.programs import Mc, Minio
 from tests.support.server import ROOT, RucketProcess
 
 _HERE = Path(__file__).parent
-_PAGE = _HERE.parents[2] / "docs" / "getting-started" / "moving-from-minio.md"
+_PAGE = _HERE.parents[2] / "docs" / "reference" / "minio.md"
 _SDKS = {
     "python": (PythonClient("minio_py", "minio"), str(_HERE / "python_steps.py")),
     "javascript": (JavaScriptClient("minio_js", "minio"),),

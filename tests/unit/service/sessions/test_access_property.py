@@ -20,7 +20,7 @@ from tests.unit.service.sessions import deferred_work as work
 from tests.unit.service.sessions.deferred_work import KEYS, admin, allow
 from tests.unit.service.sessions.store import FULL_ACCESS, Caller, policy
 
-_MANUAL = (Path(__file__).parents[4] / "docs/guides/permissions.md").read_text()
+_MANUAL = (Path(__file__).parents[4] / "docs/reference/authorization.md").read_text()
 _SECTION = _MANUAL.partition("### Actions that delegate by design")[2].partition("\n#")[0]
 DELEGATING = re.findall(r"`(\w+:[\w*]+)`", " ".join(re.findall(r"(?m)^\|[^|]+", _SECTION)))
 OPERATIONS = {

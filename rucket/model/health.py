@@ -72,7 +72,9 @@ class FailureDetector:
             self._intervals_s.append(now_s - self._last_s)
             intervals_s = tuple(self._intervals_s)  # other threads may append concurrently
             mean_s = statistics.fmean(intervals_s)
-            deviation_s = statistics.pstdev(intervals_s, mean_s)
+            # `statistics.pstdev` computes with exact fractions, which is ten times as slow.
+            deviation_s = math.hypot(*(each - mean_s for each in intervals_s))
+            deviation_s /= math.sqrt(len(intervals_s))
             self._interval_stats_s = mean_s, max(deviation_s, _DEVIATION_MIN_S)
         self._latencies_s.append(latency_s)
         self._is_slow = statistics.median(self._latencies_s) > SLOW_S

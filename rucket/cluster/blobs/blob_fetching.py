@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.blobs.census import Census
     from rucket.cluster.erasure import Coder
+    from rucket.cluster.fragments.hedge_delay import HedgeDelay
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.blobs import BlobReader, BlobWriter
@@ -85,15 +86,22 @@ class BlobFetcher:
             transfer is not stored.
         lock: Allows several threads to run `fetch_replica` and `build_fragment` for different
             blobs. It is held while the index is read and while `may_store` runs.
+        hedging: See `FragmentReader`.
     """
 
     def __init__(
-        self, local: ReplicaStore, members: Members, index: IndexReader, lock: Lock | None = None
+        self,
+        local: ReplicaStore,
+        members: Members,
+        index: IndexReader,
+        lock: Lock | None = None,
+        hedging: HedgeDelay | None = None,
     ) -> None:
         self.read_ahead = ReadAhead()
         self._local = local
         self._members = members
         self._index = index
+        self._hedging = hedging
         self._lock: Lock = lock or nullcontext()
         self._written_bytes: dict[BlobId, int] = {}
 
@@ -227,9 +235,43 @@ class BlobFetcher:
             _copy_fragment(source, census, coder, number)
             for source in self._members.sources_named(sorted(owners), self._local)
         ]
-        attempts.append(_rebuild_fragment(sources, census, coder, number, self.read_ahead))
+        attempts.append(self._rebuild(sources, census, coder, number))
         attempts.append(self._rebuild_with_damaged(census, coder, number))
         return (yield from self._store(census, attempts, may_store, file_id))
+
+    def _rebuild(
+        self,
+        sources: Sequence[SlotSource],
+        census: Census,
+        coder: Coder,
+        number: int,
+        local: BlobReader | None = None,
+    ) -> _Chunks:
+        reader = FragmentReader(
+            census.blob_id,
+            coder,
+            local,
+            census.size_bytes,
+            sources,
+            self.read_ahead,
+            is_sequential=True,
+            hedging=self._hedging,
+        )
+        with closing(reader):
+            cost_bytes = 0
+            for count in range(1, reader.stripe_count + 1):
+                pieces = reader.pieces(count - 1)
+                cost_bytes += sum(map(len, pieces))
+                # A run is charged at its end, so that a thread rebuilds it in a single step.
+                if (
+                    self.read_ahead.is_enabled
+                    and count % RUN_STRIPES_MAX
+                    and count < reader.stripe_count
+                ):
+                    yield coder.rebuild(pieces, number), 0
+                else:
+                    yield coder.rebuild(pieces, number), cost_bytes
+                    cost_bytes = 0
 
     def _rebuild_with_damaged(self, census: Census, coder: Coder, number: int) -> _Chunks:
         """Rebuilds a fragment with the help of the files that the census does not count.
@@ -252,7 +294,7 @@ class BlobFetcher:
             local = self._local.open(blob_id)
         if further or local is not None:
             sources = self._fragment_sources(census) + further
-            yield from _rebuild_fragment(sources, census, coder, number, self.read_ahead, local)
+            yield from self._rebuild(sources, census, coder, number, local)
 
     def _fragment_sources(self, census: Census) -> list[SlotSource]:
         """Like `_sources`, but returns slots. This node's other slots come first."""
@@ -373,27 +415,3 @@ def _copy_fragment(source: SlotSource, census: Census, coder: Coder, number: int
             if coder.parse_header(data[offset : offset + HEADER_SIZE_BYTES]).number != number:
                 raise FileNotFoundError(f"node {source.name} no longer has fragment {number}")
         yield data, cost_bytes
-
-
-def _rebuild_fragment(
-    sources: Sequence[SlotSource],
-    census: Census,
-    coder: Coder,
-    number: int,
-    read_ahead: ReadAhead,
-    local: BlobReader | None = None,
-) -> _Chunks:
-    reader = FragmentReader(
-        census.blob_id, coder, local, census.size_bytes, sources, read_ahead, is_sequential=True
-    )
-    with closing(reader):
-        cost_bytes = 0
-        for count in range(1, reader.stripe_count + 1):
-            pieces = reader.pieces(count - 1)
-            cost_bytes += sum(map(len, pieces))
-            # A run is charged at its end, so that a thread rebuilds it in a single step.
-            if read_ahead.is_enabled and count % RUN_STRIPES_MAX and count < reader.stripe_count:
-                yield coder.rebuild(pieces, number), 0
-            else:
-                yield coder.rebuild(pieces, number), cost_bytes
-                cost_bytes = 0

@@ -25,6 +25,7 @@ from rucket.store.blobs.blob_ids import coding_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from rucket.cluster.fragments.hedge_delay import HedgeDelay
     from rucket.model.names import BlobId
     from rucket.ports.blob_streams import TransferBudget
     from rucket.ports.blobs import BlobReader, Blobs
@@ -51,6 +52,7 @@ class _Run(NamedTuple):
     stripes: range
     gathering: Gathering
     reads: dict[str, PendingRead]
+    started_s: float
 
 
 class FragmentReader:
@@ -61,6 +63,7 @@ class FragmentReader:
         peers: The nodes that may hold further fragments, with the most likely node first.
         budget: Limits the memory for read-ahead. None means no limit.
         is_sequential: Whether the whole blob will be read, so that read-ahead can start at once.
+        hedging: Adapts the wait for a slow node to the other nodes. None means a fixed wait.
     """
 
     def __init__(
@@ -73,6 +76,7 @@ class FragmentReader:
         budget: TransferBudget | None = None,
         *,
         is_sequential: bool = False,
+        hedging: HedgeDelay | None = None,
     ) -> None:
         self._blob_id = blob_id
         self._coder = coder
@@ -82,6 +86,7 @@ class FragmentReader:
         names = [*self._peers] if local is None else [_LOCAL, *self._peers]
         self._nodes = FragmentNodes(blob_id, coder.profile.data_count, names)
         self._budget = budget
+        self._hedging = hedging
         self._reserved_bytes = 0
         self._runs: deque[_Run] = deque()
         self._next_stripe = 0 if is_sequential else -1
@@ -123,7 +128,8 @@ class FragmentReader:
         return self._reserved_bytes > 0
 
     def _start(self, stripes: range) -> None:
-        self._runs.append(_Run(stripes, Gathering(self._nodes), {}))
+        started_s = self._hedging.clock.monotonic_s() if self._hedging else 0.0
+        self._runs.append(_Run(stripes, Gathering(self._nodes), {}, started_s))
         self._send(self._runs[-1])
 
     def _range_of(self, run: _Run) -> tuple[int, int]:
@@ -158,7 +164,12 @@ class FragmentReader:
     def _receive(self, run: _Run, name: str) -> Buffer | None:
         if name == _LOCAL and self._local is not None:
             return self._local.read(*self._range_of(run))
-        return run.reads[name].wait(HEDGE_AFTER_S)
+        if self._hedging is None:
+            return run.reads[name].wait(HEDGE_AFTER_S)
+        data = run.reads[name].wait(self._hedging.delay_s)
+        if data is not None:
+            self._hedging.record(run.started_s)
+        return data
 
     def close(self) -> None:
         """Releases the buffers, and closes the local fragment."""

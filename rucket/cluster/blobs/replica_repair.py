@@ -56,6 +56,7 @@ from rucket.cluster.blobs.lost_blobs import LostBlobs
 from rucket.cluster.blobs.missing_blobs import MissingBlobs, WantedBlob
 from rucket.cluster.blobs.repair_estimate import RecentRate, UnlistedBytes
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
+from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.placement import group_of
 from rucket.cluster.slots import file_in, node_of, slots_on
@@ -219,7 +220,9 @@ class ReplicaRepairer:
         self._unverified: list[BlobId] = []
         self._is_inconclusive = False
         self._unreachable: set[str] = set()
-        self._fetcher = BlobFetcher(ports.local, ports.members, ports.index, ports.lock)
+        self._fetcher = BlobFetcher(
+            ports.local, ports.members, ports.index, ports.lock, HedgeDelay(ports.clock)
+        )
         self._removal = SurplusRemoval(ports.local, ports.members, ports.clock, ports.is_current)
         self._lost = LostBlobs(ports.local, ports.members, ports.observer, ports.clock)
         self._passes = PassRunner(self._run_pass)

@@ -1,4 +1,4 @@
-"""Decides how long a stream waits for a node before it also requests the data from other nodes.
+"""Decides how long a reader waits for a node before it also requests the data from other nodes.
 
 A hedged request helps only if the other nodes are faster. If all nodes are slow, because they have
 hard disks or are overloaded, hedging reads the parity too and makes every node slower still. The
@@ -24,7 +24,7 @@ _SAMPLE_COUNT: Final = 31
 
 
 class HedgeDelay:
-    """The recent response times of all nodes, as one gateway sees them."""
+    """The recent response times of all nodes, as one process sees them. Thread-safe."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -36,6 +36,6 @@ class HedgeDelay:
 
     @property
     def delay_s(self) -> float:
-        """The time for which a stream waits before it hedges."""
+        """The time for which a reader waits before it hedges."""
         usual_s = median_low(self._samples_s)
         return min(max(HEDGE_AFTER_S, MEDIAN_FACTOR * usual_s), HEDGE_AFTER_S_MAX)

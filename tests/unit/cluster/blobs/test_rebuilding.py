@@ -4,16 +4,19 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from rucket.cluster.blobs import repair_estimate, replica_repair
 from rucket.cluster.blobs.blob_fetching import BlobFetcher
 from rucket.cluster.blobs.census import take_census
+from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.repair_estimate import RATE_WINDOW_S, RecentRate
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.erasure import Profile, coder_for
+from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.fragments.open_fragments import OpenFragments
 from rucket.model import work_queue
 from rucket.model.errors import StorageFullError
@@ -22,6 +25,7 @@ from rucket.store.blobs import passes
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import damage, read, running_cluster
+from tests.unit.fakes import FakeClock
 
 LARGE_BYTES = 5 * 1024 * 1024 + 17
 
@@ -253,3 +257,31 @@ def test_the_rate_starts_with_the_first_progress_and_expires_without_progress():
     totals = [(0, 0), (50, 0), (52, 200), (54, 200), (55 + RATE_WINDOW_S, 200)]
 
     assert [rate.update(*each) for each in totals] == [None, None, 100, 50, None]
+
+
+def test_repair_stops_hedging_while_all_nodes_are_equally_slow():
+    coder, clock, requested = coder_for(Profile(4, 2)), FakeClock(), []
+    pieces, latency_ms = coder.encode(bytes(4000)), 400
+
+    def source(number):
+        def start_read(*_):
+            requested.append(number)
+            due_ms = clock.now_ms + latency_ms
+
+            def wait(seconds):
+                clock.now_ms = max(clock.now_ms, min(due_ms, clock.now_ms + round(seconds * 1000)))
+                return pieces[number] if clock.now_ms >= due_ms else None
+
+            return SimpleNamespace(wait=wait)
+
+        return SimpleNamespace(name=f"node-{number}", start_read=start_read)
+
+    hedging, counts = HedgeDelay(clock), []
+    for _ in range(3):
+        blob_id = new_coded_blob_id(0, 4, 2, SystemRandom())
+        sources = map(source, range(5))
+        FragmentReader(blob_id, coder, None, len(pieces[0]), sources, hedging=hedging).pieces(0)
+        counts.append(len(requested))
+        requested.clear()
+
+    assert counts == [5, 4, 4]

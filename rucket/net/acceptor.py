@@ -28,6 +28,8 @@ class Acceptor:
         listener: a non-blocking listening socket, which is closed by `close`.
         on_accept: called with each new connection, which is also non-blocking.
         batch_size: the most connections to accept in one iteration of the event loop.
+        has_refused: may refuse and close a connection instead. It receives the client's address
+            and a socket that is still blocking.
     """
 
     def __init__(
@@ -35,7 +37,9 @@ class Acceptor:
         listener: socket.socket,
         on_accept: Callable[[socket.socket], None],
         batch_size: int = ACCEPT_BATCH_SIZE,
+        has_refused: Callable[[socket.socket, tuple[str, int]], bool] | None = None,
     ) -> None:
+        self._has_refused = has_refused
         self._socket = listener
         self._batch_size = batch_size
         self._on_accept = on_accept
@@ -57,7 +61,7 @@ class Acceptor:
     def _accept(self) -> None:
         for _ in range(self._batch_size):
             try:
-                client, _ = self._socket.accept()
+                client, address = self._socket.accept()
             except (BlockingIOError, InterruptedError):
                 return
             except ConnectionAbortedError:
@@ -72,8 +76,9 @@ class Acceptor:
                 self._loop.remove_reader(self._socket)
                 self._retry_timer = self._loop.call_later(ACCEPT_RETRY_S, self._listen)
                 return
-            client.settimeout(0)
-            self._on_accept(client)
+            if self._has_refused is None or not self._has_refused(client, address):
+                client.settimeout(0)
+                self._on_accept(client)
 
 
 async def peek_first_bytes(client: socket.socket, count_max: int) -> bytes:

@@ -10,6 +10,8 @@ from rucket.model.errors import SlowDown
 from rucket.wire.http.timestamps import format_http_date
 from rucket.wire.s3.protocol.error_document import render
 from rucket.wire.s3.protocol.request_observer import RequestReport
+from rucket.wire.s3.request_ids import request_ids
+from rucket.wire.xml.escaping import escape
 
 if TYPE_CHECKING:
     from rucket.service.context import GatewayContext
@@ -42,6 +44,9 @@ class UploadRefusals:
         self._admission = admission
         self._observer = observer
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
+        self._request_ids = request_ids(context.random)
+        document = render(SlowDown(), "{resource}", "{request_id}", self._host_id)
+        self._document = document.decode()
 
     @property
     def is_shedding(self) -> bool:
@@ -65,8 +70,8 @@ class UploadRefusals:
         if not self._admission.is_refusing(credential, context.clock.monotonic_s()):
             return None
         target, now_ms = upload[1].decode(), context.clock.wall_ms()
-        request_id = context.random.token_bytes(8).hex().upper()
-        body = render(SlowDown(), target.partition("?")[0], request_id, self._host_id)
+        request_id, resource = next(self._request_ids), escape(target.partition("?")[0])
+        body = self._document.format(resource=resource, request_id=request_id).encode()
         self._observer.finished(
             RequestReport(
                 finished_ms=now_ms,

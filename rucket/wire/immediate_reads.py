@@ -29,7 +29,6 @@ from rucket.wire.minio import api as minio
 from rucket.wire.s3.authentication import authenticate
 from rucket.wire.s3.exchange import (
     REQUEST_ID,
-    REQUEST_ID_BYTES,
     add_content_length,
     decode_headers,
     encode_response_headers,
@@ -42,6 +41,7 @@ from rucket.wire.s3.isolated_reads import (
     PlainRead,
 )
 from rucket.wire.s3.protocol.request_observer import RequestReport
+from rucket.wire.s3.request_ids import request_ids
 from rucket.wire.s3.response_cache import CachedResponse, ResponseCache
 from rucket.wire.s3.routing import find_route
 from rucket.wire.s3.s3_control import is_s3_control
@@ -73,7 +73,6 @@ _PLAIN_QUERIES: Final = {query: parse_query(query) for query in (b"", b"x-id=Get
 
 _RESERVED_BUCKETS: Final = ADMIN_BUCKETS | {minio.BUCKET}
 _BODY_BYTES_MAX: Final = 64 * 1024
-_REQUEST_IDS_PER_CALL: Final = 64
 _REQUEST_ID_LINE: Final = b"\r\n" + REQUEST_ID + b": "
 
 
@@ -105,7 +104,7 @@ class ImmediateReads:
         self._cache = ResponseCache()
         self._region = context.settings.region.encode()
         self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
-        self._request_ids: list[str] = []
+        self._request_ids = request_ids(context.random)
         self._backoff_count = self._left_to_skip = 0
 
     def respond(
@@ -168,7 +167,7 @@ class ImmediateReads:
             self._backoff_count = min(2 * self._backoff_count + 1, SKIPPED_COUNT_MAX)
             self._left_to_skip = self._backoff_count
             return False
-        request_id = self._request_ids.pop() if self._request_ids else self._new_request_ids()
+        request_id = next(self._request_ids)
         write(b"".join((entry.status_line, date_line, entry.head, request_id.encode(), entry.tail)))
         self._queue.count_immediate(requester.share_name, started_s)
         duration_s = clock.monotonic_s() - started_s
@@ -201,12 +200,6 @@ class ImmediateReads:
         """Whether reading a row could block the event loop."""
         offloading = self._context.offloading_index
         return offloading is not None and offloading.is_needed()
-
-    def _new_request_ids(self) -> str:
-        """Generates many IDs with one system call, and returns one of them."""
-        data = self._context.random.token_bytes(REQUEST_ID_BYTES * _REQUEST_IDS_PER_CALL)
-        self._request_ids = data.hex(" ", REQUEST_ID_BYTES).upper().split()
-        return self._request_ids.pop()
 
     def _resolve(self, raw_path: bytes, headers: Mapping[str, str]) -> RequestTarget | None:
         """Returns the object that a request addresses, or None if it may address anything else."""

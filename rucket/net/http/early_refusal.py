@@ -15,6 +15,12 @@ if TYPE_CHECKING:
 _HEAD_BYTES_MAX: Final = 8 * 1024
 _DEFER_S: Final = 1
 
+# These flags save the system call that makes a socket non-blocking.
+_DO_NOT_WAIT: Final = int(socket.MSG_DONTWAIT)
+_PEEK: Final = _DO_NOT_WAIT | int(socket.MSG_PEEK)
+_SEND_WITH_END: Final = _DO_NOT_WAIT | int(getattr(socket, "MSG_MORE", 0))
+"""The response shares a packet with the end of the stream. Only Linux has the flag for that."""
+
 
 class EarlyRefusal:
     """Applies an application's refusals to the plain HTTP connections of a listening socket."""
@@ -24,7 +30,7 @@ class EarlyRefusal:
         self._listener = listener
         self._is_active = False
 
-    def has_refused(self, client: socket.socket) -> bool:
+    def has_refused(self, client: socket.socket, address: tuple[str, int]) -> bool:
         """Responds and closes the connection if its request is refused. Otherwise reads nothing."""
         if self._refusals.is_shedding != self._is_active:
             # While this option is set, the kernel reports a connection only once it has data.
@@ -34,13 +40,12 @@ class EarlyRefusal:
         if not self._is_active:
             return False
         try:
-            head = client.recv(_HEAD_BYTES_MAX, socket.MSG_PEEK)
-            host, port = client.getpeername()[:2]
-            response = self._refusals.response_to(head, f"{host}:{port}")
+            head = client.recv(_HEAD_BYTES_MAX, _PEEK)
+            response = self._refusals.response_to(head, f"{address[0]}:{address[1]}")
             if response is None:
                 return False
-            client.recv(len(head))  # Closing with unread data would reset the connection.
-            client.send(response, socket.MSG_MORE)  # Shares a packet with the end of the stream.
+            client.recv(len(head), _DO_NOT_WAIT)  # Unread data would reset the connection.
+            client.send(response, _SEND_WITH_END)
         except BlockingIOError:
             return False
         except OSError:

@@ -60,7 +60,6 @@ class HandshakeListener:
         early_refusal: EarlyRefusal | None = None,
     ) -> None:
         self._connection_type = connection_type
-        self._early_refusal = early_refusal
         self._owner = owner
         self.context = context
         self._proxies = proxies
@@ -68,7 +67,8 @@ class HandshakeListener:
         self._tasks: set[asyncio.Task[None]] = set()
         self._handshakes: dict[Connection, asyncio.Task[None]] = {}
         self._is_closed = False
-        self._acceptor = Acceptor(listener, self._on_accept, _ACCEPT_BATCH_SIZE)
+        has_refused = None if early_refusal is None else early_refusal.has_refused
+        self._acceptor = Acceptor(listener, self._on_accept, _ACCEPT_BATCH_SIZE, has_refused)
 
     def close(self) -> None:
         """Stops accepting and cancels the handshakes in progress. Closing twice is harmless."""
@@ -81,8 +81,6 @@ class HandshakeListener:
             self._owner.closed(connection)
 
     def _on_accept(self, client: socket.socket) -> None:
-        if self._early_refusal is not None and self._early_refusal.has_refused(client):
-            return
         connection = self._connection_type(self._owner)
         if not self._owner.opened(connection):
             client.close()

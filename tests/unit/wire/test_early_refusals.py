@@ -2,14 +2,17 @@
 
 import asyncio
 import random
+import re
 from types import SimpleNamespace
 
 import pytest
 
+from rucket.model.errors import SlowDown
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.wire.app import make_app
 from rucket.wire.early_refusals import UploadRefusals
+from rucket.wire.s3.protocol.error_document import render
 from tests.unit.wire.app_setting import Setting
 
 UPLOAD = (
@@ -39,6 +42,20 @@ def refusals_of(setting):
 )
 async def test_other_requests_are_left_to_the_application(old, new):
     assert refusals_of(Setting()).response_to(UPLOAD.replace(old, new), "") is None
+
+
+async def test_a_refusal_is_the_usual_error_document_whatever_the_key_contains():
+    refusals, path = refusals_of(Setting()), "/bucket/{request_id}<&{0"
+
+    responses = [
+        refusals.response_to(UPLOAD.replace(b"/bucket/key", path.encode()), "") for _ in range(100)
+    ]
+
+    bodies = {response.partition(b"\r\n\r\n")[2] for response in responses}
+    assert len(bodies) == len(responses)
+    for body in bodies:
+        ids = re.search("<RequestId>(.{16})</RequestId><HostId>(.*)</HostId>", body.decode())
+        assert body == render(SlowDown(), path, *ids.groups())
 
 
 async def test_mutated_requests_are_refused_or_left_alone():
@@ -78,3 +95,4 @@ async def test_a_server_sends_and_reports_the_refusal_and_serves_other_connectio
     assert b"\r\ncontent-length: %d\r\n" % len(body) in head
     assert b"<Code>SlowDown</Code>" in body
     assert [report.operation for report in setting.records.reports] == ["Shed"]
+    assert re.fullmatch(r"127\.0\.0\.1:\d+", setting.records.reports[0].remote)

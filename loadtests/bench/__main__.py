@@ -5,6 +5,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from loadtests.bench.figures import summarize_samples
 from loadtests.bench.limits import limits_table, measure_limits
 from loadtests.bench.processes import ProcessTree
 from loadtests.bench.program import GATE_FAILED
+from loadtests.bench.random_reads import RandomReads
 from loadtests.bench.results import Result
 from loadtests.bench.runner import StoreUnderTest, run_rounds
 from loadtests.bench.servers.garage import Garage
@@ -77,6 +79,11 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
     )
 
 
+def _only_reads_at_random(options: argparse.Namespace) -> bool:
+    """Return whether no write is measured. Syncs would then only prolong Garage's upload."""
+    return all(isinstance(each, RandomReads) for each in workloads_of(options))
+
+
 def _open_stores(
     options: argparse.Namespace, folder: Path, stack: ExitStack
 ) -> tuple[list[StoreUnderTest], dict[str, str]]:
@@ -91,7 +98,7 @@ def _open_stores(
         for kind, name, program in (
             (Rucket, BASELINE, options.baseline),
             (Minio, "MinIO", options.minio),
-            (Garage, "Garage", options.garage),
+            (partial(Garage, syncs=not _only_reads_at_random(options)), "Garage", options.garage),
         )
         if program is not None
     ]

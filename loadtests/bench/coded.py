@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 NODE_COUNT = 6
 ROUNDS = Rounds(3, 2.5, 1)
 STORED_FACTOR = 1.5
+SETTLING_FACTOR = 3
+"""A new cluster becomes idle within a minute, which is three times the default measurement."""
+
 PUT_BYTES_PER_ROUND = 1024 * MIB
 LARGE_GETS = GetObjects(16 * MIB, connection_count=4, large_pool_bytes=224 * MIB)
 LARGE_PUTS = PutObjects(16 * MIB, connection_count=4)
@@ -46,7 +49,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--workloads", type=parse_pattern, metavar="REGEX", help="such as 'range'")
     parser.add_argument("--no-tls", action="store_true", help="skip the runs with TLS everywhere")
     parser.add_count("--stream-mib", 1024, "size of the single stream, which is held in memory")
-    parser.add_count("--idle-seconds", 10, "how long to let idle nodes settle, and to measure them")
+    parser.add_count(
+        "--idle-seconds", 20, "how long to measure idle nodes, after they have settled"
+    )
     return parser.run(_measure, arguments)
 
 
@@ -100,7 +105,7 @@ def _stores(options: argparse.Namespace, folder: Path, variant: str = "") -> Ite
 def _idle_cores(stores: Sequence[Deployment], seconds: float) -> dict[str, float]:
     """Return the cores that each store uses per node, once its startup work has finished."""
     processes = {each.store.name: each.processes for each in stores}
-    time.sleep(seconds)
+    time.sleep(SETTLING_FACTOR * seconds)
     before = {name: each.cpu_s() for name, each in processes.items()}
     time.sleep(seconds)
     return {

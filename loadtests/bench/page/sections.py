@@ -53,6 +53,13 @@ SECTIONS = (
         ("minio", "garage", "baseline"),
     ),
     Section(
+        "random-reads",
+        "loadtests.bench",
+        "--rounds 5 --seconds 1 --warm-up 1 --warm-up-once --random-reads 200000 --only random",
+        f"{_QUICK_ROUNDS} --random-reads 200",
+        ("garage",),
+    ),
+    Section(
         "throughput",
         "loadtests.bench.cluster",
         f"--only throughput --no-single-node {_ROUNDS} --workloads '{_CLUSTER}'",
@@ -69,7 +76,7 @@ SECTIONS = (
     Section(
         "rebuild",
         "loadtests.bench.rebuild",
-        "",
+        "--mib 2048",
         "--mib 256 --object-mib 4 --calm 1 --seconds 3",
         ("minio",),
     ),

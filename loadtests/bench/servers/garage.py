@@ -22,8 +22,8 @@ metadata_dir = "{home}/data/metadata"
 data_dir = "{home}/data/blocks"
 db_engine = "lmdb"
 replication_factor = {node_count}
-metadata_fsync = true
-data_fsync = true
+metadata_fsync = {syncs}
+data_fsync = {syncs}
 compression_level = "none"
 rpc_bind_addr = "{host}:{rpc_port}"
 rpc_public_addr = "{host}:{rpc_port}"
@@ -38,10 +38,17 @@ class Garage(Deployment):
     """Garage, with a zone for each node and a key that may create buckets."""
 
     def __init__(
-        self, folder: Path, node_count: int = 1, *, program: Path, name: str = "Garage"
+        self,
+        folder: Path,
+        node_count: int = 1,
+        *,
+        program: Path,
+        name: str = "Garage",
+        syncs: bool = True,
     ) -> None:
         ports = find_free(LOOPBACK, 2 * node_count)
         shared = {"node_count": node_count, "host": LOOPBACK, "rpc_secret": secrets.token_hex(32)}
+        shared["syncs"] = str(syncs).lower()
         servers = []
         for number, home in enumerate(create_homes(folder, node_count)):
             own = {"home": home, "s3_port": ports[number], "rpc_port": ports[node_count + number]}

@@ -515,7 +515,11 @@ class ReplicaRepairer:
             # replace it.
             is_known = not wanted.sequence_number and wanted.blob_id in self._missing
             if not is_known and self._ports.members.should_hold_blob(wanted.blob_id):
-                self._inspect(wanted, self._stored_numbers(wanted.blob_id))
+                numbers = self._stored_numbers(wanted.blob_id)
+                # A short-lived blob has been collected by now, and must not cause a census.
+                is_stored = None not in numbers.values()
+                if is_stored or referenced_among(self._ports.index, [wanted.blob_id]):
+                    self._inspect(wanted, numbers)
             queue.popleft()
             yield _CHECK_COST_BYTES
 

@@ -285,3 +285,23 @@ def test_repair_stops_hedging_while_all_nodes_are_equally_slow():
         requested.clear()
 
     assert counts == [5, 4, 4]
+
+
+def test_repair_asks_no_node_about_an_object_that_was_deleted_within_the_grace_period(
+    node, monkeypatch
+):
+    node.run()
+    (blob_id,) = lose_fragments(node, 1)
+    node.delete(blob_id.hex())
+    asked = []
+
+    def record(local, members, blob_ids, *rest):
+        asked.extend(blob_ids)
+        return take_census(local, members, blob_ids, *rest)
+
+    monkeypatch.setattr(replica_repair, "take_census", record)
+    node.run()
+
+    assert asked == []
+    assert node.missing == (0, 0)
+    assert stored(node) == {}

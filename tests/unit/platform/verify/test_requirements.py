@@ -125,3 +125,11 @@ def test_a_rule_without_evidence_can_only_warn(read, monkeypatch, text, rule, ot
     judged = read(text).apply(check(), Evidence("Seen.", Status.FAILED, differences=differences))
 
     assert judged.status is outcome
+
+
+def test_a_file_for_an_earlier_release_still_accepts_a_renamed_difference(read):
+    differences = (Difference("metadata-symbols", ""),)
+    evidence = Evidence("Seen.", Status.FAILED, differences=differences)
+
+    assert read('accept = ["metadata-values"]').apply(check(), evidence).status is Status.ACCEPTED
+    assert read('accept = ["metadata"]').apply(check(), evidence).status is Status.FAILED

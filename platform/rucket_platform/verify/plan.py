@@ -155,7 +155,8 @@ class Verification:
         run("checking access", self._access, _ACCESS_SHARE)
         # The brief retentions then end during the other checks, and do not delay the cleanup.
         started_s = time.monotonic()
-        run("checking protections", self._protections, _PROTECTION_SHARE)
+        share = _PROTECTION_SHARE if any(selected(self._behavior)) else _MODEL_SHARE
+        run("checking protections", self._protections, share)
         used_share = (time.monotonic() - started_s) / options.timeout_s
         run("checking behavior", self._behavior, min(_BEHAVIOR_SHARE, _MODEL_SHARE - used_share))
         run(f"running a light load for {options.load_s} s", self._loads, 1)

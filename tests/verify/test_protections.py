@@ -10,6 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from botocore.exceptions import ClientError
 
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.s3model import execution, guards, scripts, ways
@@ -21,6 +22,7 @@ from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.protections import protected
 from rucket_platform.s3model.random_programs import random_protected_program
 from rucket_platform.s3model.steps import Needs, elsewhere, from_elsewhere, step
+from rucket_platform.targets.cleanup import StillLocked, unprotect
 from rucket_platform.targets.local_server import UserSpec, local_server
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner
@@ -417,6 +419,26 @@ def test_the_cleanup_removes_what_it_can_and_says_until_when_the_rest_is_locked(
     assert evidence.status is Status.UNCHECKED
     assert f"{locked}: it has versions that are locked until {until:%F %T} UTC" in evidence.text
     assert held not in evidence.text
+
+
+def test_a_bucket_that_cannot_be_emptied_becomes_private_and_its_legal_hold_is_named(
+    scratch, region
+):
+    client = scratch.client(region.connection(), has_sdk_checksums=True)
+    bucket = scratch.bucket(region, is_protected=True, has_lock=True)
+    client.delete_public_access_block(Bucket=bucket)
+    client.delete_bucket_ownership_controls(Bucket=bucket)
+    client.put_bucket_acl(Bucket=bucket, ACL="public-read-write")
+    client.put_object(Bucket=bucket, Key="k", ObjectLockLegalHoldStatus="ON")
+
+    def refuse(**_):
+        raise ClientError({"Error": {"Code": "AccessDenied"}}, "PutObjectLegalHold")
+
+    client.meta.events.register("before-call.s3.PutObjectLegalHold", refuse)
+
+    with pytest.raises(StillLocked, match="locked until their legal holds are removed"):
+        unprotect(client, bucket)
+    assert "AllUsers" not in str(client.get_bucket_acl(Bucket=bucket)["Grants"])
 
 
 @pytest.mark.slow

@@ -32,7 +32,7 @@ _LOCK_POLL_INTERVAL_S = 2
 
 
 class StillLocked(ResourceRefused):
-    """A test bucket cannot be deleted until a retention has ended."""
+    """A test bucket cannot be deleted until a retention or a legal hold has ended."""
 
 
 class Remainder(NamedTuple):
@@ -66,19 +66,21 @@ def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> No
 
 
 def unprotect(client: S3Client, bucket: str) -> None:
-    """Delete the policy, legal holds and contents of one of the run's own buckets.
+    """Make one of the run's own buckets private, and delete its legal holds and contents.
 
     Raises:
-        StillLocked: A retention protects a version. The message says until when.
+        StillLocked: A retention or a legal hold protects a version. The message says until when.
     """
     # The deletion of the bucket follows, and reports any other obstacle.
     with suppress(BotoCoreError, ClientError, ResponseParserError):
         with suppress(ClientError):
             client.delete_bucket_policy(Bucket=bucket)
+        with suppress(ClientError):  # A bucket that is left behind must not accept uploads.
+            client.put_bucket_acl(Bucket=bucket, ACL="private")
         with suppress(ResourceRefused):
             empty_bucket(client, bucket)
             return
-        dates = []
+        dates, holds = [], []
         for page in pages_of(client, "list_object_versions", Bucket=bucket):
             for one in page.get("Versions", ()):
                 version: Any = {"Bucket": bucket, "Key": one["Key"], "VersionId": one["VersionId"]}
@@ -88,10 +90,14 @@ def unprotect(client: S3Client, bucket: str) -> None:
                     client.delete_object(**version, BypassGovernanceRetention=True)
                 except ClientError:
                     with suppress(ClientError, KeyError):
+                        holds.append(client.get_object_legal_hold(**version)["LegalHold"]["Status"])
+                    with suppress(ClientError, KeyError):
                         retention = client.get_object_retention(**version)["Retention"]
                         dates.append(retention["RetainUntilDate"].astimezone(UTC))
-        if dates:
-            raise StillLocked(f"it has versions that are locked until {max(dates):%F %T} UTC")
+        ends = [f"{max(dates):%F %T} UTC"] if dates else []
+        ends += ["their legal holds are removed"] if "ON" in holds else []
+        if ends:
+            raise StillLocked(f"it has versions that are locked until {' and until '.join(ends)}")
 
 
 def remove_protected_bucket(

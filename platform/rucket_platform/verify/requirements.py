@@ -102,6 +102,8 @@ class Requirements:
             replace(one, status=self.status_of(one.name)) for one in evidence.differences
         )
         evidence = replace(evidence, differences=tuple(differences))
+        if evidence.status is Status.WARNING and evidence.is_unfinished and self._is_focus(check):
+            return replace(evidence, status=Status.UNCHECKED)
         if evidence.status is not Status.FAILED:
             if not is_required or evidence.status in {Status.PASSED, Status.UNCHECKED}:
                 return evidence
@@ -122,6 +124,10 @@ class Requirements:
             status = min((one.status for one in evidence.differences), key=lambda one: one.rank)
             return replace(evidence, text=text, status=status)
         return evidence
+
+    def _is_focus(self, check: Check) -> bool:
+        """Return whether the user has selected a protection, which must then not pass untested."""
+        return check.area is Area.PROTECTION and bool(self.only)
 
     def review(self, results: Sequence[Result], unselected: Iterable[Check]) -> Evidence | None:
         """Warn about accepted names that no longer hide anything, or that are misspelled."""

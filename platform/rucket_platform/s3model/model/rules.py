@@ -69,6 +69,9 @@ _PAGES = {
         "policy-deny": "A Deny statement applies to every caller, and overrides every grant.",
         "policy-scope": "An Allow statement grants only its actions, resources and principals.",
     },
+    "userguide/example-bucket-policies": {
+        "forwarded-address": "aws:SourceIp is where a request originates, not its X-Forwarded-For.",
+    },
     "userguide/amazon-s3-policy-keys": {
         "policy-condition": "A statement applies exactly if all its conditions hold.",
     },
@@ -103,7 +106,6 @@ _PAGES = {
         "cors-headers": "A response has the CORS headers of the first rule that matches.",
     },
     "": {
-        "forwarded-address": "A client cannot choose its aws:SourceIp with X-Forwarded-For.",
         "lock-parameters": "A retention needs both a mode and a date.",
         "stored-setting": "A bucket reports the protective settings that were last stored.",
         "refused": "A valid request succeeds.",

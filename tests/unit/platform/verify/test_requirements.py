@@ -8,7 +8,7 @@ import pytest
 
 from rucket_platform.errors import PlatformError
 from rucket_platform.s3model.model.rules import RULES, Rule
-from rucket_platform.verify.requirements import read_requirements
+from rucket_platform.verify.requirements import Requirements, read_requirements
 from rucket_platform.verify.results import Area, Difference, Evidence, Status
 from rucket_platform.verify.runner import Check, Runner
 
@@ -133,3 +133,13 @@ def test_a_file_for_an_earlier_release_still_accepts_a_renamed_difference(read):
 
     assert read('accept = ["metadata-values"]').apply(check(), evidence).status is Status.ACCEPTED
     assert read('accept = ["metadata"]').apply(check(), evidence).status is Status.FAILED
+
+
+@pytest.mark.parametrize(
+    ("only", "outcome"), [((), Status.WARNING), (("Protections",), Status.UNCHECKED)]
+)
+def test_a_run_for_the_protections_does_not_pass_if_they_are_unfinished(only, outcome):
+    evidence = Evidence("The time ran out.", Status.WARNING, is_unfinished=True)
+    protection = Check(Area.PROTECTION, "", "ACLs", lambda: evidence)
+
+    assert Requirements(only=only).apply(protection, evidence).status is outcome

@@ -72,7 +72,7 @@ class FailureDetector:
             self._intervals_s.append(now_s - self._last_s)
             intervals_s = tuple(self._intervals_s)  # other threads may append concurrently
             mean_s = statistics.fmean(intervals_s)
-            # `statistics.pstdev` computes with exact fractions, which is ten times as slow.
+            # `statistics.pstdev` computes with exact fractions, which is much slower.
             deviation_s = math.hypot(*(each - mean_s for each in intervals_s))
             deviation_s /= math.sqrt(len(intervals_s))
             self._interval_stats_s = mean_s, max(deviation_s, _DEVIATION_MIN_S)

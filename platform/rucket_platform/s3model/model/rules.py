@@ -227,7 +227,6 @@ _PAGES = {
     "API/API_ListParts": {
         "list-parts": "The latest upload of each part is listed, in the order of part numbers.",
     },
-    "API/API_UploadPartCopy": {},
     "userguide/qfacts": {
         "part-number": "Part numbers are between 1 and 10,000.",
         "part-size": "Every part except the last has at least 5 MiB.",

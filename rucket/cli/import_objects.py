@@ -44,7 +44,7 @@ from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport
 from rucket.migration.objects.source_listing import list_buckets
 from rucket.migration.objects.target import TargetBucket
 from rucket.model.errors import ConfigurationError, OperatingError
-from rucket.model.imports import ImportControl
+from rucket.model.objects.imports import ImportControl
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 

@@ -20,8 +20,8 @@ from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.cluster.isa_l import CauchyCode, load_library
+from rucket.model.encoding.raw_buffers import uninitialized
 from rucket.model.errors import CorruptionError
-from rucket.model.raw_buffers import uninitialized
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence

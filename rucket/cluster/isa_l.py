@@ -15,7 +15,7 @@ from importlib.util import find_spec
 from operator import xor
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.raw_buffers import address_of
+from rucket.model.encoding.raw_buffers import address_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -31,9 +31,9 @@ import msgspec
 from rucket.cluster.erasure import candidate_profiles, profile_for, profile_for_domains
 from rucket.cluster.flat_spread import FlatSpread
 from rucket.cluster.nested_spread import NestedSpread
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.identifiers.slot_ids import SLOT_COUNT_MAX, slot_count_of
 from rucket.model.records import NodeState
-from rucket.model.slot_ids import SLOT_COUNT_MAX, slot_count_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

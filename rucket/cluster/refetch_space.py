@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.fullness import has_majority_with_space, peer_budgets
-from rucket.model.holds import HeldError, HoldReason
+from rucket.model.jobs.holds import HeldError, HoldReason
 from rucket.store.space_budget import Purpose
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.model.slot_ids import slot_count_of, slot_ids, slot_of
+from rucket.model.identifiers.slot_ids import slot_count_of, slot_ids, slot_of
 from rucket.ports.blob_streams import FragmentSource
 from rucket.ports.replicas import BlobHead, PendingRead, SlotSource
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.blobs.census import full_spare_count, take_census
 from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of
-from rucket.model.slot_ids import slot_count_of
+from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from rucket.cluster.placement import GROUP_COUNT, shape, tolerated_count
-from rucket.model.slot_ids import StripeLayout
+from rucket.model.identifiers.slot_ids import StripeLayout
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence

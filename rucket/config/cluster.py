@@ -28,13 +28,13 @@ from rucket.config.section import (
     Section,
     SharedSecret,
 )
-from rucket.model.bind_address import (
+from rucket.model.encoding.bind_address import (
     BindAddress,
     parse_bind_address,
     parse_member_address,
     ports_collide,
 )
-from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.net.metadata_addresses import is_metadata_address
 
 NODE_COUNT_MIN: Final = 3
@@ -251,7 +251,7 @@ class ClusterSettings(Section):
 
     @property
     def trusted_network(self) -> bytes:
-        """See `rucket.model.bulk_handshake.BulkOffer`."""
+        """See `rucket.model.messages.bulk_handshake.BulkOffer`."""
         region = parse_location(self.location).get("region", "")
         return b"" if self.encrypt_bulk_data else f"region={region}".encode()
 

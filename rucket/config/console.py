@@ -11,7 +11,7 @@ from pydantic import Field, field_validator, model_validator
 
 from rucket.config.endpoints import read_server_url
 from rucket.config.section import Section
-from rucket.model.bind_address import PORT_MAX, BindAddress, parse_bind_address
+from rucket.model.encoding.bind_address import PORT_MAX, BindAddress, parse_bind_address
 
 PORT_OFFSET: Final = 80
 """The offset added to the S3 port to get the console's default port."""

@@ -14,15 +14,15 @@ import msgspec
 
 from rucket.config.bucket_documents import anonymous_policy, json_bytes
 from rucket.config.text_files import read_text
-from rucket.model import configurations as kinds
-from rucket.model.configurations import encode_configuration
-from rucket.model.encryption import SSE_KMS
-from rucket.model.errors import ConfigurationError, InvalidArgument, S3Error
-from rucket.model.invalid_field import InvalidField
-from rucket.model.notifications import (
+from rucket.model.buckets import configurations as kinds
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.notifications import (
     NOTIFICATION,
 )
-from rucket.model.quotas import QUOTA, BucketQuota
+from rucket.model.buckets.quotas import QUOTA, BucketQuota
+from rucket.model.errors import ConfigurationError, InvalidArgument, S3Error
+from rucket.model.invalid_field import InvalidField
+from rucket.model.objects.encryption import SSE_KMS
 from rucket.policy.bucket_policy import POLICY_SIZE_BYTES_MAX
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.declarations.plan import (

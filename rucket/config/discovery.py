@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from rucket.model.bind_address import parse_peer_address
+from rucket.model.encoding.bind_address import parse_peer_address
 
 MEMBER_PORT: Final = 9002
 """The default port for traffic between nodes."""

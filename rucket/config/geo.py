@@ -13,7 +13,7 @@ from rucket.config.section import (
     Section,
     SharedSecret,
 )
-from rucket.model.bind_address import (
+from rucket.model.encoding.bind_address import (
     BindAddress,
     PeerAddress,
     parse_bind_address,

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, model_validator
 from rucket.cluster.machine_layout import DISK_COUNT_MAX, DISK_COUNT_MIN
 from rucket.config.section import OptionalAddress, Section
 from rucket.config.storage import absolute_path
-from rucket.model.bind_address import PORT_MAX, parse_bind_address
+from rucket.model.encoding.bind_address import PORT_MAX, parse_bind_address
 
 
 class MachineSettings(Section):

@@ -30,7 +30,7 @@ from rucket.config.sources import load_settings
 from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
 from rucket.model import layout
-from rucket.model.bind_address import PORT_MAX, parse_host
+from rucket.model.encoding.bind_address import PORT_MAX, parse_host
 from rucket.model.errors import ConfigurationError, DataDirectoryError
 from rucket.net.cluster.member_identity import derive_key, derive_secret
 from rucket.validation.units import parse_quantity

@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
 from rucket.config.cluster import NODE_COUNT_MAX, NODE_COUNT_MIN
-from rucket.model.bind_address import PeerAddress, parse_peer_address
+from rucket.model.encoding.bind_address import PeerAddress, parse_peer_address
 from rucket.model.errors import ConfigurationError
 from rucket.net.cluster.host_members import is_local_address, resolve
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
 
 _NAME_LENGTH_MAX: Final = 40
 _USUAL_PORT: Final = 9000

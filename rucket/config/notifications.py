@@ -11,8 +11,8 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, read_url
 from rucket.config.section import Section
+from rucket.model.buckets.notifications import NotificationTarget
 from rucket.model.errors import ConfigurationError
-from rucket.model.notifications import NotificationTarget
 from rucket.net.client_tls import create_client_context
 from rucket.net.metadata_addresses import is_metadata_address
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr, model_validator
 
-from rucket.model.bind_address import parse_bind_address
+from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.net.cluster.member_identity import NO_PEER_KEY
 from rucket.validation.units import parse_quantity
 

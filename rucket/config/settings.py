@@ -40,7 +40,7 @@ from rucket.config.replication import ReplicationSettings
 from rucket.config.section import Section
 from rucket.config.storage import StorageSettings
 from rucket.config.tracing import TracingSettings
-from rucket.model.bind_address import BindAddress, parse_bind_address, parse_host
+from rucket.model.encoding.bind_address import BindAddress, parse_bind_address, parse_host
 from rucket.model.names import REGION_NAME
 from rucket.service.context import ConfiguredUser
 from rucket.service.upload_memory import BODY_MEMORY_BYTES_MAX

@@ -13,7 +13,7 @@ from rucket.config.rates import RateOrAutomatic
 from rucket.config.section import Section
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
-from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 
 _MS_PER_S = 1000

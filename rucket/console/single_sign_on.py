@@ -22,8 +22,8 @@ from rucket.console.api import ApiError
 from rucket.console.sections import PageRoute
 from rucket.console.session import LIFETIME_S_MAX
 from rucket.console.sign_in import return_url, sign_in_form, start_session
-from rucket.model.oauth import challenge_parameters
-from rucket.model.session_names import session_name_of
+from rucket.model.encoding.oauth import challenge_parameters
+from rucket.model.identifiers.session_names import session_name_of
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:

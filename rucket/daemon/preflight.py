@@ -21,7 +21,7 @@ from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
 
 
 OPEN_FILES_MIN: Final = 256

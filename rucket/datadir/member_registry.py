@@ -14,7 +14,7 @@ from __future__ import annotations
 import posixpath
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.model.bind_address import BindAddress, parse_bind_address
+from rucket.model.encoding.bind_address import BindAddress, parse_bind_address
 from rucket.store.small_documents import DocumentFormat
 
 if TYPE_CHECKING:

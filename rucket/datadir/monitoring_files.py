@@ -11,9 +11,9 @@ from typing_extensions import override
 
 from rucket.datadir.run_files import RunFile, repair_work_file
 from rucket.disk.os_disk import OsDisk
+from rucket.model.encoding.type_analysis import analyze_types
 from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
-from rucket.model.type_analysis import analyze_types
 from rucket.observe.metric_directory import DIRECTORY
 from rucket.observe.metric_memory import process_metrics
 from rucket.ports.cluster import NodeReport

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
-from rucket.model.imports import IMPORT, is_importing
-from rucket.model.quotas import QUOTA
+from rucket.model.buckets.quotas import QUOTA
+from rucket.model.objects.imports import IMPORT, is_importing
 from rucket.observe.quota_metrics import QuotaReading
 from rucket.state.bucket_scan import buckets_with
 from rucket.state.quotas import usage_of

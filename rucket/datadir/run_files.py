@@ -15,10 +15,10 @@ import msgspec
 from typing_extensions import override
 
 from rucket.disk.os_disk import OsDisk
+from rucket.model.algorithms.health import Health
+from rucket.model.encoding.type_analysis import analyze_types
 from rucket.model.errors import DeviceError, StorageFullError
-from rucket.model.health import Health
 from rucket.model.records import UNDECODABLE
-from rucket.model.type_analysis import analyze_types
 from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import Jobs, JobStatus
 from rucket.runtime.activity import ACTIVITY

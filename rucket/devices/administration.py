@@ -10,9 +10,9 @@ from rucket.devices.node_devices import DeviceWatch, has_spread_replicas, open_n
 from rucket.devices.recovery import DeviceRecovery
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError
+from rucket.model.identifiers.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.model.names import BlobId
 from rucket.model.records import Conflict, ObjectMetadata
-from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.devices import Devices, DeviceView, LostObject, LostObjectPage
 from rucket.ports.index import Table
 from rucket.state.inspection.blob_users import IN_CONFLICT, REFERENCING_TABLES, UNIDENTIFIED

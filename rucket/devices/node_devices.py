@@ -23,7 +23,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import separate_disk_keys
 from rucket.jobs.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionError
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
 from rucket.ports.tasks import next_poll

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket import removal
 from rucket.devices.previous_node import read_owner
-from rucket.model.slot_ids import blob_of
+from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.index import Table
 from rucket.state.rows import BUCKET
 from rucket.store.blobs.device_preparation import read_registry

@@ -12,7 +12,7 @@ from collections import deque
 from sys import getrefcount
 from typing import Final
 
-from rucket.model.raw_buffers import uninitialized
+from rucket.model.encoding.raw_buffers import uninitialized
 
 READ_BUFFER_SIZE_BYTES: Final = 1280 * 1024
 READ_BUFFER_COUNT_MAX: Final = 8

@@ -23,7 +23,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.jobs.runner import Job, StepResult
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     LOGGING,
     BucketLoggingStatus,
     LoggingEnabled,

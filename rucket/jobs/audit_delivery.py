@@ -11,9 +11,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.jobs.runner import Job, RateLimitedErrorReporter, until_idle
+from rucket.model.encoding.json_lines import escape_line_breaks
 from rucket.model.errors import DeliveryFailedError, OperatingError
 from rucket.model.hlc import physical_ms_of
-from rucket.model.json_lines import escape_line_breaks
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.jobs import JobName
 from rucket.service.audit.timestamps import audit_time

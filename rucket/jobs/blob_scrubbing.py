@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.row_scrubbing import OPEN_COST_BYTES
 from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
+from rucket.model.algorithms.work_queue import WorkQueue
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
     DeviceUnavailableError,
     UnknownFormatError,
 )
+from rucket.model.identifiers.slot_ids import blob_of
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
-from rucket.model.slot_ids import blob_of
-from rucket.model.work_queue import WorkQueue
 from rucket.ports.index import Table
 from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import prefix_end, referenced_among

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import OperatingError, StorageFullError
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.ports.jobs import JobName
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from rucket.model.checkpoint_plan import CheckpointPlan
+    from rucket.model.jobs.checkpoint_plan import CheckpointPlan
     from rucket.observe.job_metrics import CheckpointMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits

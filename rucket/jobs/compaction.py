@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.governor import Governor
     from rucket.jobs.throttle import Throttle
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.jobs import JobName

@@ -9,7 +9,7 @@ from rucket.ports.tasks import for_each_concurrently
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.model.work_queue import WorkQueue
+    from rucket.model.algorithms.work_queue import WorkQueue
     from rucket.ports.tasks import Tasks
 
 CONCURRENCY_MAX: Final = 16

@@ -26,7 +26,7 @@ from rucket.jobs.runner import Job, StepResult, until_idle
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import physical_ms_of
-from rucket.model.holds import HeldError, Hold, HoldReason, Holds
+from rucket.model.jobs.holds import HeldError, Hold, HoldReason, Holds
 from rucket.model.names import BlobId
 from rucket.ports.index import Table, preload, scan_table
 from rucket.ports.jobs import JobName

@@ -17,13 +17,13 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
-from rucket.model.errors import DeviceError
-from rucket.model.latency_histogram import (
+from rucket.model.algorithms.latency_histogram import (
     BUCKET_COUNT,
     BUCKETS_PER_DOUBLING,
     KINDS,
     quantile_bucket,
 )
+from rucket.model.errors import DeviceError
 from rucket.ports.tasks import for_each_concurrently
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, every
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
-from rucket.model.holds import Hold, HoldReason, Holds
+from rucket.model.jobs.holds import Hold, HoldReason, Holds
 from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id

@@ -18,13 +18,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.runner import Job, StepResult
-from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.errors import (
     CorruptionError,
     EncryptionKeyError,
     OperatingError,
     UnknownFormatError,
 )
+from rucket.model.objects.encryption import SSE_S3, decode_encryption_record
 from rucket.model.records import Conflict, Content, MultipartUpload, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
@@ -44,7 +44,7 @@ from rucket.state.outcomes import Committed
 from rucket.state.rows import CONTENT
 
 if TYPE_CHECKING:
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.model.records import Record
     from rucket.observe.job_metrics import RotationMetrics
     from rucket.service.context import ServiceContext

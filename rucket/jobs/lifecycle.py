@@ -32,16 +32,16 @@ from rucket.jobs.lifecycle_actions import (
 )
 from rucket.jobs.lifecycle_progress import PassProgress, Progress
 from rucket.jobs.runner import Job, StepResult
-from rucket.model.compatibility import compatibility_of
-from rucket.model.configurations import LIFECYCLE
-from rucket.model.dates import parse_iso8601
+from rucket.model.buckets.compatibility import compatibility_of
+from rucket.model.buckets.configurations import LIFECYCLE
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import physical_ms_of
-from rucket.model.holds import HeldError, HoldReason, Holds
-from rucket.model.imported_ids import modified_ms
-from rucket.model.imports import is_importing
-from rucket.model.replication import REPLICATION
-from rucket.model.storage_classes import CLASSES_BY_COLDNESS, may_transition
+from rucket.model.identifiers.imported_ids import modified_ms
+from rucket.model.jobs.holds import HeldError, HoldReason, Holds
+from rucket.model.objects.imports import is_importing
+from rucket.model.objects.storage_classes import CLASSES_BY_COLDNESS, may_transition
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.status import (
     awaits_replication,
@@ -73,8 +73,8 @@ from rucket.validation.lifecycle import filters_by_key_only
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-    from rucket.model.configurations import LifecycleRule
-    from rucket.model.holds import Hold
+    from rucket.model.buckets.configurations import LifecycleRule
+    from rucket.model.jobs.holds import Hold
     from rucket.model.records import BucketInfo, MultipartUpload, VersionName
     from rucket.observe.job_metrics import LifecycleMetrics
     from rucket.ports.regions import PeerRegion

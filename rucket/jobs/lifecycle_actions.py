@@ -11,14 +11,14 @@ import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.jobs.lifecycle_holds import BucketHolds, PlannedAction
-from rucket.model.compatibility import compatibility_of
+from rucket.model.buckets.compatibility import compatibility_of
+from rucket.model.buckets.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.model.errors import OperatingError, S3Error, StorageFullError
 from rucket.model.feature_versions import EXPIRATIONS_VERSION, REVISIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
-from rucket.model.holds import Hold, HoldReason
-from rucket.model.imported_ids import modified_ms
-from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX
-from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
+from rucket.model.identifiers.imported_ids import modified_ms
+from rucket.model.jobs.holds import Hold, HoldReason
+from rucket.model.messages.key_messages import OBJECTS_PER_REQUEST_MAX
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.buckets import existing_bucket
@@ -37,7 +37,7 @@ from rucket.state.revisions import revision_condition
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.holds import Holds
+    from rucket.model.jobs.holds import Holds
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext

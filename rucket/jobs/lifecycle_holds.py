@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.ports.index import Table, read_ahead
 from rucket.service.database_holds import database_hold
 from rucket.service.geo.compatibility.key_histories import may_have_unseen_version

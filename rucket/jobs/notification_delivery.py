@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.jobs.log_follower import FollowerPorts, RecordBatch
-    from rucket.model.notifications import NotificationTarget
+    from rucket.model.buckets.notifications import NotificationTarget
     from rucket.observe.notification_metrics import NotificationMetrics
     from rucket.ports.index import Snapshot
     from rucket.ports.notifications import Message, MessageSink

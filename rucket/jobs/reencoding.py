@@ -32,7 +32,7 @@ from rucket.model.errors import (
     OperatingError,
     UnknownFormatError,
 )
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.names import BlobId
 from rucket.model.records import Conflict, Content, Extent, ObjectMetadata
 from rucket.ports.index import Table

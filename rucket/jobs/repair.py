@@ -19,7 +19,7 @@ from rucket.jobs.compaction import reporting_vanished_devices
 from rucket.jobs.concurrent_steps import advance_concurrently
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.throttle import Pacer
-from rucket.model.work_queue import BYTES_PER_STEP
+from rucket.model.algorithms.work_queue import BYTES_PER_STEP
 from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     from rucket.jobs.governor import Governor
     from rucket.jobs.throttle import Throttle
-    from rucket.model.holds import Hold
-    from rucket.model.work_queue import WorkQueue
+    from rucket.model.algorithms.work_queue import WorkQueue
+    from rucket.model.jobs.holds import Hold
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
 

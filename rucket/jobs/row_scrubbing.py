@@ -13,9 +13,9 @@ from rucket.model.errors import (
     OperatingError,
     UnknownFormatError,
 )
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table, read_ahead
 from rucket.service.s3.multipart import PART_SIZE_BYTES_MIN
 from rucket.state.inspection.recount import recount_bucket

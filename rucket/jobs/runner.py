@@ -8,8 +8,8 @@ A step that fails with a transient error, such as a node restart or a full disk,
 Corruption is logged as an error and the job is retried after a long pause, while other work
 continues. Any other exception is a bug and terminates the process, which is then restarted.
 
-A job reports the work that it leaves undone as holds (`rucket.model.holds`). The runner treats a
-pause and a failure as holds too, so one metric and one alert cover all three.
+A job reports the work that it leaves undone as holds (`rucket.model.jobs.holds`). The runner treats
+a pause and a failure as holds too, so one metric and one alert cover all three.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
-from rucket.model.holds import HeldError, Hold, HoldReason
+from rucket.model.jobs.holds import HeldError, Hold, HoldReason
 from rucket.ports.jobs import HoldStatus, JobName, JobState, JobStatus
 from rucket.ports.tasks import next_poll
 from rucket.state.job_controls import JobControls, read_job_controls

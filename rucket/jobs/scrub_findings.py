@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from rucket.model.jobs.scrub_cursor import ScrubCursor
     from rucket.model.names import BlobId
-    from rucket.model.scrub_cursor import ScrubCursor
 
 
 @enum.unique

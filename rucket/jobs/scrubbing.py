@@ -51,8 +51,8 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
-from rucket.model.slot_ids import blob_of
+from rucket.model.identifiers.slot_ids import blob_of
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 

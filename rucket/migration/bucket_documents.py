@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from xml.etree.ElementTree import Element, tostring
 
-from rucket.model.configurations import LifecycleRule
+from rucket.model.buckets.configurations import LifecycleRule
+from rucket.model.buckets.notifications import is_delivered
 from rucket.model.errors import S3Error
-from rucket.model.notifications import is_delivered
 from rucket.validation.lifecycle import check_lifecycle_rule
 from rucket.wire.xml.configurations import read_configuration
 

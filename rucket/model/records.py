@@ -8,7 +8,7 @@ meaning of a field requires a new row format_version (`rucket.state.rows`).
 bytes.
 
 Times are HLC timestamps stored as u64 (`rucket.model.hlc`). S3's Last-Modified is the physical part
-of the timestamp, except for imported versions (`rucket.model.imported_ids`).
+of the timestamp, except for imported versions (`rucket.model.identifiers.imported_ids`).
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class PartSummary(Record, frozen=True):
     """A part of a completed multipart upload.
 
     `stream_id` is a 16-byte ID if each part of the object is a separately encrypted stream
-    (`rucket.model.encryption`). Otherwise it is empty.
+    (`rucket.model.objects.encryption`). Otherwise it is empty.
     """
 
     part_number: int
@@ -87,7 +87,7 @@ class PartSummary(Record, frozen=True):
 class Stream(Record, frozen=True):
     """The ID and plaintext size of a separately encrypted section of a body.
 
-    See `rucket.model.encryption`.
+    See `rucket.model.objects.encryption`.
     """
 
     stream_id: bytes
@@ -175,10 +175,10 @@ class ObjectMetadata(Record, frozen=True):
 
     The bucket and key are in the row's key, and the `Content` is the row's attachment. Sizes and
     the ETag describe the plaintext. `encryption` is None for unencrypted content
-    (`rucket.model.encryption`). An object may share the blobs of a multipart object without having
-    parts of its own. In that case, `streams` describes the separately encrypted sections of the
-    data. `had_legal_hold` records whether a legal hold was ever set to ON or OFF, because responses
-    distinguish a released hold from no hold.
+    (`rucket.model.objects.encryption`). An object may share the blobs of a multipart object without
+    having parts of its own. In that case, `streams` describes the separately encrypted sections of
+    the data. `had_legal_hold` records whether a legal hold was ever set to ON or OFF, because
+    responses distinguish a released hold from no hold.
 
     An imported version also has `streams` if its ETag could not be verified. Every copy of the ETag
     keeps that field, so the ETag is never mistaken for an MD5.

@@ -9,8 +9,8 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from rucket.model.encoding.oauth import client_credentials
 from rucket.model.errors import ConfigurationError
-from rucket.model.oauth import client_credentials
 from rucket.net.issuer_client import json_object
 from rucket.ports.issuers import IssuerError
 

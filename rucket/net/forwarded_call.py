@@ -14,7 +14,7 @@ from urllib.parse import quote
 from typing_extensions import override
 
 from rucket.model.errors import RegionUnreachableError
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     FORWARDED_HEADER,
     FORWARDED_SCHEME_HEADER,
     FORWARDED_TLS_PARAMETER,

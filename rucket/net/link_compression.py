@@ -12,8 +12,8 @@ import threading
 import time
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.rate_meter import RateMeter
-from rucket.model.region_messages import COMPRESSION_RATIO_MAX, SAMPLE_SIZE_BYTES, compress
+from rucket.model.algorithms.rate_meter import RateMeter
+from rucket.model.messages.region_messages import COMPRESSION_RATIO_MAX, SAMPLE_SIZE_BYTES, compress
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from typing_extensions import override
 
-from rucket.model.comparison_messages import CompareReply
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
-from rucket.model.key_messages import KeyReply, WriteDecision
-from rucket.model.region_messages import (
+from rucket.model.messages.comparison_messages import CompareReply
+from rucket.model.messages.key_messages import KeyReply, WriteDecision
+from rucket.model.messages.region_messages import (
     MESSAGE_SIZE_BYTES_MAX,
     PATH,
     BatchResponse,
@@ -39,10 +39,10 @@ from rucket.ports.spans import begin_span
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.comparison_messages import CompareRequest
-    from rucket.model.key_messages import ConditionalWrite, KeyRequest
+    from rucket.model.messages.comparison_messages import CompareRequest
+    from rucket.model.messages.key_messages import ConditionalWrite, KeyRequest
+    from rucket.model.messages.region_messages import Batch, UploadRequest
     from rucket.model.records import Record
-    from rucket.model.region_messages import Batch, UploadRequest
     from rucket.net.http_client import HttpClient, HttpResponse, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest, ForwardedStream

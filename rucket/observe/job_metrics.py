@@ -10,7 +10,7 @@ from rucket.observe.metric_factory import counter, gauge
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket.model.holds import HoldReason
+    from rucket.model.jobs.holds import HoldReason
 
 
 _MS_PER_S: Final = 1000

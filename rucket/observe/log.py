@@ -19,7 +19,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from rucket.model.json_lines import encode_line
+from rucket.model.encoding.json_lines import encode_line
 from rucket.observe.redaction import redact_event
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from prometheus_client import multiprocess, values
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
-from rucket.model.latency_histogram import BUCKET_COUNT
+from rucket.model.algorithms.latency_histogram import BUCKET_COUNT
 from rucket.observe.metric_factory import gauge
 
 if TYPE_CHECKING:
@@ -124,7 +124,7 @@ class MetricMemory(Collector):
         slots: The names of the process slots.
 
     Attributes:
-        own_latencies: This process's counters for `rucket.model.latency_histogram`.
+        own_latencies: This process's counters for `rucket.model.algorithms.latency_histogram`.
     """
 
     joined: ClassVar[MetricMemory | None] = None

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.hlc import JUMP_MS_MIN
-from rucket.model.holds import HoldReason
+from rucket.model.jobs.holds import HoldReason
 from rucket.observe.conditions import (
     above,
     both,

@@ -10,7 +10,7 @@ from collections.abc import Mapping, MutableMapping
 from typing import Any, Final
 from urllib.parse import unquote
 
-from rucket.model.percent_escapes import unescape
+from rucket.model.encoding.percent_escapes import unescape
 
 REDACTED: Final = "***"
 

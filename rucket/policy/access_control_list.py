@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import Configuration, decode_configuration
+from rucket.model.buckets.configurations import Configuration, decode_configuration
 from rucket.policy.actions import FULL_CONTROL, READ, READ_ACP, WRITE
 
 if TYPE_CHECKING:

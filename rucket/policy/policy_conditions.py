@@ -18,8 +18,8 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, NamedTuple, Protocol
 
-from rucket.model.client_address import Address, Network, client_address
-from rucket.model.dates import parse_iso8601
+from rucket.model.encoding.client_address import Address, Network, client_address
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.policy.wildcards import Pattern
 
 Values = Sequence[str]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from rucket.model.slot_ids import StripeLayout  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.identifiers.slot_ids import StripeLayout  # noqa: TC001 -- msgspec reads annotations
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -317,7 +317,7 @@ class RepairBacklog(Protocol):
         """Returns the packed blobs that a node is assigned and confirms. This call blocks.
 
         The node may hold further blobs. `blob_ids` must be sorted, and must fit into a request
-        (`rucket.model.holding_messages`).
+        (`rucket.model.messages.holding_messages`).
         """
         ...
 

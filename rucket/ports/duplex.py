@@ -20,7 +20,7 @@ does not return until the connection has closed.
 """
 
 UPGRADE_TO_BULK: Final = "http.upgrade_to_bulk"
-"""Like `UPGRADE`, but switches to a bulk connection (`rucket.model.bulk_handshake`).
+"""Like `UPGRADE`, but switches to a bulk connection (`rucket.model.messages.bulk_handshake`).
 
 The message has the client's ``offer``, the server's ``trusted_network``, and a ``handler``, which
 is both a `ServingHandler` and a `BulkHandler`.

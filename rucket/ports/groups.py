@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.group_messages import GroupDigest
+    from rucket.model.messages.group_messages import GroupDigest
     from rucket.model.names import BlobId
 
 

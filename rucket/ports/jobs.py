@@ -96,7 +96,7 @@ class JobState(enum.StrEnum):
 
 
 class HoldStatus(msgspec.Struct, frozen=True):
-    """A hold on a job (`rucket.model.holds`).
+    """A hold on a job (`rucket.model.jobs.holds`).
 
     Attributes:
         reason: a `HoldReason`. A node with a newer release may report other values.

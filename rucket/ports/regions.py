@@ -9,9 +9,14 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.model.comparison_messages import CompareReply, CompareRequest
-    from rucket.model.key_messages import ConditionalWrite, KeyReply, KeyRequest, WriteDecision
-    from rucket.model.region_messages import (
+    from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
+    from rucket.model.messages.key_messages import (
+        ConditionalWrite,
+        KeyReply,
+        KeyRequest,
+        WriteDecision,
+    )
+    from rucket.model.messages.region_messages import (
         Batch,
         BatchResponse,
         RegionHandshake,

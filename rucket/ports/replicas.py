@@ -12,7 +12,7 @@ from rucket.ports.blobs import Blobs, BlobWriter
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from rucket.model.group_messages import BulkRead, GroupDigest
+    from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.disk import Buffer
@@ -138,7 +138,7 @@ class ReplicaStore(Blobs, Protocol):
         ...
 
     def replica_space_bytes(self) -> int:
-        """Returns the free space to advertise to peers (`rucket.model.node_space`).
+        """Returns the free space to advertise to peers (`rucket.model.messages.node_space`).
 
         The result is 0 if no device can store more replicas.
         """
@@ -225,7 +225,7 @@ class SlotSource(Protocol):
     def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
         """Reads and verifies exactly `size_bytes` bytes of the peer's replica.
 
-        The size limit is `rucket.model.replica_messages.READ_SIZE_BYTES_MAX`.
+        The size limit is `rucket.model.messages.replica_messages.READ_SIZE_BYTES_MAX`.
 
         Raises:
             FileNotFoundError: the peer has no replica.
@@ -246,7 +246,8 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
     `read_fragment` requires cluster version 5, and may be called only on the main event loop.
 
     Attributes:
-        space_bytes: the free space that the peer last advertised (`rucket.model.node_space`).
+        space_bytes: the free space that the peer last advertised
+            (`rucket.model.messages.node_space`).
     """
 
     space_bytes: int
@@ -296,7 +297,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         on_done: Callable[[bool], None],
         may_skip: Callable[[], bool] = never_skip,
     ) -> None:
-        """Sends a batch of small blobs (`rucket.model.replica_messages.encode_batch`).
+        """Sends a batch of small blobs (`rucket.model.messages.replica_messages.encode_batch`).
 
         Blocks while the send queue is full. The callbacks have the same meaning as in `send`.
         """
@@ -313,7 +314,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
 
     def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
         """Like `sizes`, but also returns the first bytes of each blob, up to
-        `rucket.model.replica_messages.HEAD_SIZE_BYTES`.
+        `rucket.model.messages.replica_messages.HEAD_SIZE_BYTES`.
         """
         ...
 
@@ -321,8 +322,8 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
         """Reads whole replicas with a single request. Requires cluster version 5.
 
         Args:
-            blob_ids: 1 to `rucket.model.replica_messages.IDS_PER_REQUEST_MAX` IDs in ascending
-                order.
+            blob_ids: 1 to `rucket.model.messages.replica_messages.IDS_PER_REQUEST_MAX` IDs in
+                ascending order.
 
         Raises:
             DeviceError: the peer is unreachable or returned an error.
@@ -332,7 +333,7 @@ class BlobPeer(SlotSource, FragmentSource, Protocol):
     def held_packed(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
         """See `ReplicaStore.held_packed`. A peer of an earlier release confirms no blob.
 
-        `rucket.model.holding_messages` limits the number of IDs.
+        `rucket.model.messages.holding_messages` limits the number of IDs.
 
         Raises:
             DeviceError: the peer is unreachable or returned an error.

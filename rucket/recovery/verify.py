@@ -30,8 +30,8 @@ from rucket.model.errors import (
     OperatingError,
     UnknownFormatError,
 )
+from rucket.model.identifiers.slot_ids import slot_ids, slot_of
 from rucket.model.names import BlobId
-from rucket.model.slot_ids import slot_ids, slot_of
 from rucket.recovery.exclusive_access import offline
 from rucket.recovery.report import Area, VerifyReport
 from rucket.recovery.verify_index import IndexCheck, check_position

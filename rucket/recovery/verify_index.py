@@ -7,9 +7,9 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.placement import nodes_hold_subset
-from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.entities import Entity
 from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.objects.encryption import SSE_S3, decode_encryption_record
 from rucket.model.records import (
     AccessKey,
     AgreedPlacement,

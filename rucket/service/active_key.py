@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from typing_extensions import override
 
-from rucket.model.commit_ids import is_unreplicated_id
+from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
 from rucket.state.commands import (

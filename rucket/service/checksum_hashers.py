@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 import awscrt.checksums  # type: ignore[import-untyped]
 import msgspec
 
-from rucket.model.checksums import ChecksumAlgorithm
+from rucket.model.objects.checksums import ChecksumAlgorithm
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.commit_ids import ranked_id, unreplicated_id
 from rucket.model.errors import ConditionalRequestConflict, s3_error_by_code
+from rucket.model.identifiers.commit_ids import ranked_id, unreplicated_id
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.service.rejection_messages import client_message
 from rucket.state.outcomes import Committed, Conflicted, Rejected
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def new_commit_id(context: ServiceContext, *, is_replicated: bool = True) -> bytes:
     """Generates a command ID, which also identifies any version that the command creates.
 
-    See `rucket.model.commit_ids`.
+    See `rucket.model.identifiers.commit_ids`.
     """
     commit_id = context.random.token_bytes(ID_SIZE_BYTES)
     rank = context.settings.region_rank

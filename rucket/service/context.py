@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from rucket.model.compatibility import LIKE_S3, BucketCompatibility
-from rucket.model.declared_items import DeclaredItems
-from rucket.model.storage_classes import STORAGE_CLASSES
+from rucket.model.buckets.compatibility import LIKE_S3, BucketCompatibility
+from rucket.model.buckets.declared_items import DeclaredItems
+from rucket.model.objects.storage_classes import STORAGE_CLASSES
 from rucket.service.authorization_cache import AuthorizationCache
 from rucket.service.blob_batching import BlobBatcher
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ipaddress import IPv4Network, IPv6Network
 
     from rucket.cluster.erasure import Profile
-    from rucket.model.notifications import NotificationTarget
+    from rucket.model.buckets.notifications import NotificationTarget
     from rucket.ports.blob_streams import BlobStreams
     from rucket.ports.blobs import Blobs
     from rucket.ports.clock import Clock
@@ -88,7 +88,7 @@ class ServiceSettings:
         body_bytes_per_s_min: The minimum average upload rate, enforced after a grace period of
             `body_idle_timeout_s`.
         commit_timeout_s: The time after which a commit fails with ServiceUnavailable.
-        archive_classes: The available archive classes (`rucket.model.storage_classes`).
+        archive_classes: The available archive classes (`rucket.model.objects.storage_classes`).
         restore_s: The time until a restored archive object becomes readable.
         lifecycle_day_ms: The length of a day in lifecycle rules.
         replication_targets: The remote replication targets, each with the users who may use it.

@@ -22,7 +22,7 @@ import msgspec
 
 from rucket.model.errors import CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
-from rucket.model.part_lookup import INDEXED_COUNT_MIN, start_offsets
+from rucket.model.objects.part_lookup import INDEXED_COUNT_MIN, start_offsets
 from rucket.ports.disk import Buffer
 from rucket.service.blob_span import BlobSpan
 from rucket.service.blocking_work import BlockingWork, clean_up

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.algorithms.fair_shares import FairShares
 from rucket.model.errors import SlowDown
-from rucket.model.fair_shares import FairShares
 
 if TYPE_CHECKING:
     from collections.abc import Callable

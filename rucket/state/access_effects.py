@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model import configurations as documents
-from rucket.model.compatibility import COMPATIBILITY
-from rucket.model.imports import IMPORT
-from rucket.model.notifications import NOTIFICATION
-from rucket.model.quotas import QUOTA
-from rucket.model.replication import REPLICATION
+from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.compatibility import COMPATIBILITY
+from rucket.model.buckets.notifications import NOTIFICATION
+from rucket.model.buckets.quotas import QUOTA
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.objects.imports import IMPORT
 from rucket.policy.access_control_list import stored_acl
 from rucket.state import service_keys, session_kinds
 from rucket.state.entities import find_entity, is_denial

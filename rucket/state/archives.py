@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidObjectState, RestoreAlreadyInProgress
 from rucket.model.hlc import physical_ms_of
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.model.records import Restoration
-from rucket.model.storage_classes import ARCHIVE_CLASSES
 from rucket.state.outcomes import Rejected
 
 if TYPE_CHECKING:

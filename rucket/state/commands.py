@@ -24,11 +24,11 @@ from typing import TYPE_CHECKING, Annotated, Literal, get_args
 
 import msgspec
 
-from rucket.model.encryption import KeyId  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.buckets.notifications import EventOrigin  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.entities import Entity, EntityWrite  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.errors import UnknownFormatError
 from rucket.model.formats import unknown_format
-from rucket.model.notifications import EventOrigin  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.objects.encryption import KeyId  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (
     UNDECODABLE,
     AccessKey,

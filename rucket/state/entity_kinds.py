@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import IMPORTS_VERSION
-from rucket.model.imports import IMPORT
+from rucket.model.objects.imports import IMPORT
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with
 from rucket.state.entities import kind_prefix

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import LIFECYCLE, PLACEMENT
+from rucket.model.buckets.configurations import LIFECYCLE, PLACEMENT
+from rucket.model.buckets.replication import REPLICATION
 from rucket.model.errors import PreconditionFailed
 from rucket.model.hlc import physical_ms_of
-from rucket.model.imports import is_importing
+from rucket.model.objects.imports import is_importing
 from rucket.model.records import VersionName
-from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
 from rucket.state.object_versions import (
     VERSIONING_SUSPENDED,

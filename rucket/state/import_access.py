@@ -8,8 +8,8 @@ import msgspec
 
 from rucket.model.errors import InvalidBucketState, NoSuchBucket
 from rucket.model.feature_versions import ADMISSION_VERSION, ARRIVALS_VERSION, IMPORTS_VERSION
-from rucket.model.imported_ids import is_imported_from
-from rucket.model.imports import ADDITIONS, IMPORT, import_of, is_importing
+from rucket.model.identifiers.imported_ids import is_imported_from
+from rucket.model.objects.imports import ADDITIONS, IMPORT, import_of, is_importing
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version

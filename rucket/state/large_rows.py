@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from rucket.model.weighted_cache import WeightedCache
+from rucket.model.algorithms.weighted_cache import WeightedCache
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
+from rucket.model.buckets.configurations import ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from rucket.model.entities import Entity
 from rucket.state.entities import EntityKind, find_entity, latest_or_deleted
 from rucket.state.rows import Codec

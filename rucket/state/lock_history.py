@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.imported_ids import IMPORTED
+from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import Retention, VersionHistory
 from rucket.state.causality import change_timestamps, deletion_hlc
 from rucket.state.object_lock import GOVERNANCE

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.objects.encryption import SSE_S3, decode_encryption_record
 from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.state.rows import CONFLICT, OBJECT, UPLOAD, Codec

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.buckets.quotas import QUOTA, quota_of
 from rucket.model.feature_versions import QUOTAS_VERSION
-from rucket.model.quotas import QUOTA, quota_of
 from rucket.model.records import QuotaCounters
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     OBJECT_LOCK,
 )
 from rucket.model.feature_versions import RECREATION_VERSION

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import RETURNED_VERSIONS_VERSION
-from rucket.model.imported_ids import written_hlc
+from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version

@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
+from rucket.model.buckets.configurations import (
+    ACL,
+    LIFECYCLE,
+    OWNERSHIP,
+    POLICY,
+    PUBLIC_ACCESS_BLOCK,
+)
 from rucket.state.command_properties import FullDisk, properties_of, unhandled
 from rucket.state.commands import (
     ChangeImportedVersion,

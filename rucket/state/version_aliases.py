@@ -15,10 +15,19 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
 from rucket.model.feature_versions import IMPORTS_VERSION
-from rucket.model.imported_ids import FOREIGN_ID, foreign_id_of, imported_id, is_imported
-from rucket.model.imports import IMPORT
+from rucket.model.identifiers.imported_ids import (
+    FOREIGN_ID,
+    foreign_id_of,
+    imported_id,
+    is_imported,
+)
+from rucket.model.identifiers.version_ids import (
+    NULL_VERSION_ID,
+    format_version_id,
+    parse_version_id,
+)
+from rucket.model.objects.imports import IMPORT
 from rucket.model.records import VersionName
-from rucket.model.version_ids import NULL_VERSION_ID, format_version_id, parse_version_id
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import (

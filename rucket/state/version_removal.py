@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rucket.model.errors import AccessDenied
 from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
 from rucket.model.hlc import physical_ms_of
-from rucket.model.imported_ids import IMPORTED
+from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.state import object_lock
 from rucket.state.causality import change_timestamps, with_change_timestamps

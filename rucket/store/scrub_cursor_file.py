@@ -12,7 +12,7 @@ from __future__ import annotations
 import posixpath
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.store.small_documents import DocumentFormat
 
 if TYPE_CHECKING:

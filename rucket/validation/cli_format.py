@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 import msgspec.inspect
 
-from rucket.model.configurations import Configuration
+from rucket.model.buckets.configurations import Configuration
 from rucket.model.invalid_field import InvalidField
 
 if TYPE_CHECKING:

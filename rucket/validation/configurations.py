@@ -8,18 +8,18 @@ from __future__ import annotations
 import unicodedata
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     CorsConfiguration,
     ObjectLockConfiguration,
     Tag,
 )
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import (
     InvalidRequest,
     InvalidRetentionPeriod,
     InvalidTag,
     MalformedXML,
 )
-from rucket.model.header_values import is_header_value
 from rucket.model.invalid_field import InvalidField
 
 if TYPE_CHECKING:

@@ -11,11 +11,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from rucket.model import configurations as kinds
-from rucket.model.errors import InvalidBucketName, S3Error
-from rucket.model.invalid_field import InvalidField, invalid_field_of
-from rucket.model.names import check_bucket_name
-from rucket.model.notifications import (
+from rucket.model.buckets import configurations as kinds
+from rucket.model.buckets.notifications import (
     EVENT_NAMES,
     FilterRule,
     KeyFilter,
@@ -25,7 +22,10 @@ from rucket.model.notifications import (
     QueueConfiguration,
     StoredNotifications,
 )
-from rucket.model.storage_classes import STORAGE_CLASSES
+from rucket.model.errors import InvalidBucketName, S3Error
+from rucket.model.invalid_field import InvalidField, invalid_field_of
+from rucket.model.names import check_bucket_name
+from rucket.model.objects.storage_classes import STORAGE_CLASSES
 from rucket.policy.access_control_list import (
     GRANTS_MAX,
     GROUPS,

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     LifecycleAnd,
     LifecycleConfiguration,
     LifecycleExpiration,
     LifecycleRule,
     NoncurrentVersionExpiration,
 )
-from rucket.model.dates import parse_iso8601
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import (
     InvalidArgument,
     InvalidRequest,

@@ -14,13 +14,8 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from rucket.model.configurations import encode_configuration
-from rucket.model.errors import (
-    InvalidArgument,
-    MalformedXML,
-    OperationNotImplemented,
-)
-from rucket.model.notifications import (
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.notifications import (
     NotificationConfiguration,
     NotificationRule,
     RequestedRule,
@@ -28,11 +23,16 @@ from rucket.model.notifications import (
     is_delivered,
     matches_event,
 )
+from rucket.model.errors import (
+    InvalidArgument,
+    MalformedXML,
+    OperationNotImplemented,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.notifications import NotificationTarget
+    from rucket.model.buckets.notifications import NotificationTarget
 
 R = TypeVar("R", bound=RequestedRule)
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import Redirect, RoutingCondition
+from rucket.model.buckets.configurations import Redirect, RoutingCondition
 from rucket.model.errors import InvalidArgument, InvalidRequest, MalformedXML
 from rucket.model.invalid_field import InvalidField, within
 
 if TYPE_CHECKING:
-    from rucket.model.configurations import RoutingRule, WebsiteConfiguration
+    from rucket.model.buckets.configurations import RoutingRule, WebsiteConfiguration
 
 ROUTING_RULES_MAX = 50
 _PROTOCOLS = (None, "http", "https")

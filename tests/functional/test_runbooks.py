@@ -12,7 +12,7 @@ from contextlib import ExitStack
 import pytest
 from botocore.exceptions import ClientError
 
-from rucket.model.holds import HoldReason
+from rucket.model.jobs.holds import HoldReason
 from rucket.observe.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
 from tests.functional.replication_rules import create_versioned, replicate, replication_rule
 from tests.support.clients import boto_client, client_of

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.link_frames import FrameReader, FrameWriter, Lane
-from rucket.model.link_messages import (
+from rucket.model.messages.link_frames import FrameReader, FrameWriter, Lane
+from rucket.model.messages.link_messages import (
     FROM_CLIENT,
     FROM_SERVER,
     CancelUpload,
@@ -21,7 +21,7 @@ from rucket.model.link_messages import (
     decode_message,
     encode_header,
 )
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.replica_messages import MalformedMessageError
 from tests.fuzz.decoder import Decoder
 
 if TYPE_CHECKING:

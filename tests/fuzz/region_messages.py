@@ -5,10 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from rucket.model import comparison_messages as comparison
 from rucket.model.grant_order import DeliveryProgress, GrantOrder
-from rucket.model.records import BucketState, Tombstone, VersionName
-from rucket.model.region_messages import (
+from rucket.model.messages import comparison_messages as comparison
+from rucket.model.messages.region_messages import (
     Batch,
     BatchResponse,
     MalformedMessageError,
@@ -28,6 +27,7 @@ from rucket.model.region_messages import (
     encode_message,
     encode_piece,
 )
+from rucket.model.records import BucketState, Tombstone, VersionName
 from tests.fuzz.decoder import Decoder
 from tests.golden.values import BUCKET, ENTITY, HLC, ID, METADATA, USER
 

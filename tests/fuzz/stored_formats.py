@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.datadir.key_registry import decode_registry, encode_registry
-from rucket.model.crc32c import crc32c
-from rucket.model.encryption import decode_encryption_record, encode_encryption_record
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
+from rucket.model.objects.encryption import decode_encryption_record, encode_encryption_record
 from rucket.model.records import AccessKey
 from rucket.net import commit_protocol
 from rucket.net.cluster.member_handshake import decode_member_hello, encode_member_hello

@@ -16,8 +16,8 @@ import pytest
 
 from rucket.datadir.key_registry import decode_registry
 from rucket.datadir.member_registry import MEMBERS
-from rucket.model.crc32c import crc32c
-from rucket.model.encryption import EncryptionRecord, decode_encryption_record
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.objects.encryption import EncryptionRecord, decode_encryption_record
 from rucket.state import rows
 from rucket.state.commands import Command, decode_command, decode_envelope, encode_command
 from rucket.state.entities import ENTITY

@@ -5,14 +5,9 @@ from __future__ import annotations
 
 from rucket.datadir.key_registry import RegisteredKey, encode_registry
 from rucket.datadir.member_registry import MEMBERS
-from rucket.model.bind_address import BindAddress
-from rucket.model.compatibility import BucketCompatibility
-from rucket.model.configurations import Tag, encode_configuration
-from rucket.model.crc32c import crc32c
-from rucket.model.encryption import EncryptionRecord, encode_encryption_record
-from rucket.model.entities import Entity, EntityWrite
-from rucket.model.imported_ids import imported_id, origin_of
-from rucket.model.notifications import (
+from rucket.model.buckets.compatibility import BucketCompatibility
+from rucket.model.buckets.configurations import Tag, encode_configuration
+from rucket.model.buckets.notifications import (
     EventOrigin,
     FilterRule,
     KeyFilter,
@@ -22,6 +17,21 @@ from rucket.model.notifications import (
     QueueConfiguration,
     StoredNotifications,
 )
+from rucket.model.buckets.replication import (
+    ReplicationAnd,
+    ReplicationDestination,
+    ReplicationFilter,
+    ReplicationRule,
+    RuleSpan,
+    StoredReplication,
+    Switch,
+)
+from rucket.model.encoding.bind_address import BindAddress
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.entities import Entity, EntityWrite
+from rucket.model.identifiers.imported_ids import imported_id, origin_of
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.objects.encryption import EncryptionRecord, encode_encryption_record
 from rucket.model.records import (
     NULL_VERSION,
     AccessKey,
@@ -54,16 +64,6 @@ from rucket.model.records import (
     VersionHistory,
     VersionName,
 )
-from rucket.model.replication import (
-    ReplicationAnd,
-    ReplicationDestination,
-    ReplicationFilter,
-    ReplicationRule,
-    RuleSpan,
-    StoredReplication,
-    Switch,
-)
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import (

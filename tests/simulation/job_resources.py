@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from typing_extensions import override
 
 from rucket.daemon.wiring.job_resources import JobResources
-from rucket.model.latency_histogram import BUCKET_COUNT
+from rucket.model.algorithms.latency_histogram import BUCKET_COUNT
 from tests.simulation.event_witness import CollectingSink
 from tests.simulation.outside import Sink
 from tests.simulator.process import SimulatedTasks

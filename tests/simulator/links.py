@@ -10,7 +10,7 @@ from collections import deque
 from contextlib import suppress
 
 from rucket.model.errors import OperatingError
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.link_client import UPLOAD_WINDOW_BYTES, PeerLink
 from rucket.ports.replicas import never_skip
 from rucket.wire.internode.link_server import ServedLink

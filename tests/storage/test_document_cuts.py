@@ -12,7 +12,7 @@ import pytest
 
 from rucket.datadir.key_registry import KeyRegistry
 from rucket.model.errors import CorruptionError
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.store.log_cursors import LogCursors
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 from rucket.store.small_documents import create_small_file, read_small_file

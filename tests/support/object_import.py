@@ -3,7 +3,7 @@
 import hashlib
 import json
 
-from rucket.model.imports import ImportedPart, PutVersion, encode_manifest
+from rucket.model.objects.imports import ImportedPart, PutVersion, encode_manifest
 
 DATE_MS = 1_000_000_000_000
 SOURCE = "https://old.example.com/data"

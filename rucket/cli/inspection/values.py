@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from rucket.model.encryption import decode_encryption_record
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.hlc import HlcTimestamp
+from rucket.model.objects.encryption import decode_encryption_record
 
 _SIZE_ONLY = frozenset({"sealed_secret", "inline", "wrapped_key"})
 _ENCRYPTION_RECORDS = frozenset({"encryption", "expected", "record"})

@@ -20,8 +20,8 @@ from rucket.cluster.placement import group_of
 from rucket.cluster.slots import node_of, slot_name, slots_on
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
-from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
-from rucket.model.slot_ids import slot_ids
+from rucket.model.identifiers.slot_ids import slot_ids
+from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.blob_streams import TransferBudget
 from rucket.state.rows import referenced_among
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
 
 PAUSED: Final = Hold(HoldReason.REBALANCE_PAUSED, "an operator has paused rebalancing")
 NOT_CURRENT: Final = Hold(

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.cluster.slots import node_of, slot_name
 from rucket.model.errors import CorruptionError, DeviceError
-from rucket.model.slot_ids import slot_ids
+from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.ports.replicas import BlobHead
 from rucket.store.blobs.blob_ids import coding_of
 

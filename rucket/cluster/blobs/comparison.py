@@ -34,7 +34,7 @@ from rucket.cluster.blobs.group_references import (
 )
 from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of
-from rucket.model.slot_ids import layout_of
+from rucket.model.identifiers.slot_ids import layout_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.cluster.placement import ClusterMap
+    from rucket.model.identifiers.slot_ids import StripeLayout
     from rucket.model.names import BlobId
-    from rucket.model.slot_ids import StripeLayout
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import ReplicaStore
 

@@ -25,9 +25,9 @@ from rucket.cluster.blobs.group_references import (
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
 from rucket.model.feature_versions import GROUPS_VERSION
-from rucket.model.group_messages import GroupDigest, digest_of
-from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
-from rucket.model.slot_ids import slot_count_of
+from rucket.model.identifiers.slot_ids import slot_count_of
+from rucket.model.messages.group_messages import GroupDigest, digest_of
+from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.ports.groups import LocalGroups
 from rucket.ports.index import read_ahead
 

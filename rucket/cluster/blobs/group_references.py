@@ -13,8 +13,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.placement import GROUP_COUNT, group_of, shape
+from rucket.model.identifiers.slot_ids import StripeLayout, layout_of, slot_count_of
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.model.slot_ids import StripeLayout, layout_of, slot_count_of
 from rucket.ports.index import KeyGrouping, Table, read_ahead
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.placement import group_of
 from rucket.model.errors import DeviceError
-from rucket.model.holding_messages import SEGMENTS_PER_REQUEST_MAX
+from rucket.model.messages.holding_messages import SEGMENTS_PER_REQUEST_MAX
 from rucket.store.blobs.blob_ids import packed_runs
 
 if TYPE_CHECKING:

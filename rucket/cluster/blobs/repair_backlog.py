@@ -16,8 +16,8 @@ from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.placement import GROUP_COUNT, placement_nodes
 from rucket.cluster.slots import node_of
+from rucket.model.algorithms.health import Health
 from rucket.model.errors import DeviceError
-from rucket.model.health import Health
 from rucket.ports.cluster import (
     Backlog,
     BlobRedundancy,

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
-from rucket.model.replica_messages import READ_SIZE_BYTES_MAX
+from rucket.model.messages.replica_messages import READ_SIZE_BYTES_MAX
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:

@@ -60,12 +60,12 @@ from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.placement import group_of
 from rucket.cluster.slots import file_in, node_of, slots_on
+from rucket.model.algorithms.work_queue import WorkQueue
 from rucket.model.errors import CorruptionError, LogPositionLostError, NoFreeDiskError
 from rucket.model.hlc import physical_ms_of
+from rucket.model.identifiers.slot_ids import blob_of, slot_count_of, slot_ids
+from rucket.model.messages.replica_messages import IDS_PER_REQUEST_MAX
 from rucket.model.names import BlobId
-from rucket.model.replica_messages import IDS_PER_REQUEST_MAX
-from rucket.model.slot_ids import blob_of, slot_count_of, slot_ids
-from rucket.model.work_queue import WorkQueue
 from rucket.ports.cluster import RepairGaps, RepairProgress
 from rucket.state.commands import (
     MergeVersion,
@@ -84,7 +84,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.cluster.placement import ClusterMap
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.model.records import Extent
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock

@@ -39,13 +39,13 @@ from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.members import holders_of, slots_of
 from rucket.cluster.slots import node_of, slots_on
 from rucket.model.errors import DeviceError, StorageFullError, WriteQuorumError
-from rucket.model.replica_messages import (
+from rucket.model.identifiers.slot_ids import slot_count_of
+from rucket.model.messages.replica_messages import (
     BATCH_OVERHEAD_BYTES,
     BATCH_SIZE_BYTES_MAX,
     CRC,
     encode_batch,
 )
-from rucket.model.slot_ids import slot_count_of
 from rucket.ports.blobs import Blobs, BlobWriter
 from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id, new_file_blob_id
 

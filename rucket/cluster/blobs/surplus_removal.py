@@ -17,7 +17,7 @@ from rucket.cluster.blobs.fragment_plan import fragment_keepers
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.members import slots_of
 from rucket.cluster.slots import file_in, slot_name
-from rucket.model.slot_ids import blob_of
+from rucket.model.identifiers.slot_ids import blob_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

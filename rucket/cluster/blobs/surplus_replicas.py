@@ -24,7 +24,7 @@ from rucket.cluster.blobs.group_references import (
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of, has_slots
-from rucket.model.slot_ids import blob_of, slot_of
+from rucket.model.identifiers.slot_ids import blob_of, slot_of
 from rucket.state.rows import referenced_among
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.members import Members
     from rucket.cluster.placement import ClusterMap
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.model.names import BlobId
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock

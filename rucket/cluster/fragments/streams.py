@@ -23,7 +23,7 @@ from rucket.cluster.fragments.gathering import FragmentNodes
 from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.slots import StreamedSlot, name_slots, slot_name, slots_on
 from rucket.model.feature_versions import LINK_VERSION
-from rucket.model.slot_ids import slot_count_of, slot_ids
+from rucket.model.identifiers.slot_ids import slot_count_of, slot_ids
 from rucket.ports.blob_streams import BlobStream, BlobStreams
 from rucket.store.blobs.blob_ids import coding_of
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from rucket.model.errors import DeviceError, DeviceUnavailableError, LogPositionLostError
-from rucket.model.replica_messages import LOG_SIZE_BYTES_MAX
+from rucket.model.messages.replica_messages import LOG_SIZE_BYTES_MAX
 from rucket.ports.log import LogReader
 from rucket.state.rows import applied_position
 from rucket.store.wal.tail import LogTail

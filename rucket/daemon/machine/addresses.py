@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.bind_address import PORT_MAX, BindAddress, parse_bind_address
+from rucket.model.encoding.bind_address import PORT_MAX, BindAddress, parse_bind_address
 from rucket.model.errors import OperatingError
 
 if TYPE_CHECKING:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.daemon.machine.node_settings import NodePlan
     from rucket.daemon.siblings import DrainBarrier
     from rucket.datadir.machine_disks import Store
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
 
 _RESTART_DELAY_S_MAX: Final = 15.0
 

@@ -19,7 +19,7 @@ from typing_extensions import override
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
 
 _TIMEOUT_S: Final = 4.0
 

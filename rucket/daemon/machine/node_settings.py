@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.cluster.blobs.replicated_blobs import Redundancy
     from rucket.config.settings import Settings
     from rucket.datadir.machine_disks import Store
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
 
 
 class MachineCluster(ClusterSettings):

@@ -14,7 +14,7 @@ import msgspec
 
 from rucket.cluster.placement import FragmentsPer, agreed_policy, without_host
 from rucket.daemon.membership.disk_reporter import DiskReporter
-from rucket.model.bind_address import parse_member_address
+from rucket.model.encoding.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import HOST_DOMAINS_VERSION, JOINING_VERSION, SLOTS_VERSION
 from rucket.model.records import ClusterNode, NodeState, PlacementChoice

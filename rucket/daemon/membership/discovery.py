@@ -25,7 +25,7 @@ from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member
 from rucket.config.discovery import Ec2Source, HostsSource, parse_source
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
-from rucket.model.bind_address import BindAddress
+from rucket.model.encoding.bind_address import BindAddress
 from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,

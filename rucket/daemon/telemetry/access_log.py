@@ -13,7 +13,7 @@ from collections import deque
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.json_lines import encode_line
+from rucket.model.encoding.json_lines import encode_line
 from rucket.observe.log import STANDARD_ERROR
 from rucket.observe.redaction import redact_target
 

@@ -10,7 +10,7 @@ from typing_extensions import override
 
 from rucket.daemon.telemetry.access_log import FLUSH_INTERVAL_S, AccessLog
 from rucket.daemon.telemetry.rejected_requests import AuthFailureLog
-from rucket.model.latency_histogram import bucket_of
+from rucket.model.algorithms.latency_histogram import bucket_of
 from rucket.observe.log import process_name
 from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics

@@ -50,9 +50,9 @@ from rucket.devices.node_devices import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.event_delivery import STREAM as EVENTS
-from rucket.model.commit_ids import rank_of
-from rucket.model.compatibility import BucketCompatibility
+from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.model.errors import CorruptionError
+from rucket.model.identifiers.commit_ids import rank_of
 from rucket.net.cluster.member_identity import derive_key
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits

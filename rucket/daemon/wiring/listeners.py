@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import ssl
 
     from rucket.config.settings import Settings
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
     from rucket.net.http.request_head import MalformedRequestError
     from rucket.net.http.server import HttpServer
     from rucket.ports.asgi import Application, HeaderPairs

@@ -47,9 +47,9 @@ from rucket.datadir.run_files import (
 from rucket.devices.node_devices import DeviceWatch, open_node_devices
 from rucket.jobs.compaction import PacedCompaction
 from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
-from rucket.model.bind_address import parse_bind_address
+from rucket.model.algorithms.health import Health
+from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.model.feature_versions import LINK_VERSION
-from rucket.model.health import Health
 from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient

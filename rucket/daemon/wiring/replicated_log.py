@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.model.bind_address import parse_bind_address
+from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.net.cluster.member_identity import MemberIdentity, derive_key
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.sync_strategy import SyncMode, SyncStrategy

@@ -27,7 +27,7 @@ from rucket.jobs.parallel_compaction import ParallelCompaction
 from rucket.jobs.scrub_findings import FindingKind
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.feature_versions import SUMMARIES_VERSION
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
 from rucket.observe.job_metrics import (
     BackupMetrics,

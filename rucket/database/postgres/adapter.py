@@ -16,7 +16,7 @@ from rucket.database.postgres.connection import (
     bigint_array,
     bytea_array,
 )
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import ConfigurationError, CorruptRowError
 from rucket.model.formats import unknown_format
 from rucket.ports.database import (

@@ -21,7 +21,7 @@ import msgspec
 
 from rucket.jobs.bucket_replication.sender import key_versions, run_all
 from rucket.model.hlc import physical_ms_of
-from rucket.model.imports import is_importing
+from rucket.model.objects.imports import is_importing
 from rucket.service.bucket_replication.notes import (
     COMPARISON,
     comparisons_of,
@@ -45,8 +45,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket.jobs.bucket_replication.sender import Sender
+    from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata, VersionName
-    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.notes import PendingComparison
     from rucket.service.bucket_replication.rules import BucketRules

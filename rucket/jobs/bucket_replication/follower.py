@@ -29,8 +29,8 @@ from rucket.jobs.bucket_replication.logged_changes import (
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import LogPositionLostError, OperatingError, S3Error
-from rucket.model.holds import Hold, HoldReason, Holds
-from rucket.model.imports import import_end_hlc
+from rucket.model.jobs.holds import Hold, HoldReason, Holds
+from rucket.model.objects.imports import import_end_hlc
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.notes import (

@@ -16,7 +16,7 @@ from rucket.state.returned_versions import returned_versions
 
 if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.old_state import OldStateGuard

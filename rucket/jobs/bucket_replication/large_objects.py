@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.service.bucket_replication.notes import PendingComparison
 
 _NOTES_MAX: Final = 1000

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.jobs.bucket_replication.sender import key_versions
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import (
     ConditionalRequestConflict,
     CorruptionError,
@@ -22,8 +22,8 @@ from rucket.model.errors import (
     OperatingError,
     S3Error,
 )
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.records import REPLICA, ReplicationStatus
-from rucket.model.version_ids import version_id_of
 from rucket.policy.access_control_list import stored_acl
 from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import (
@@ -61,8 +61,8 @@ from rucket.state.placement import placement_group
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Retention, VersionName
-    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
     from rucket.service.context import ServiceContext

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket.model import replication
-from rucket.model.commit_ids import is_unreplicated_id
+from rucket.model.buckets import replication
+from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES

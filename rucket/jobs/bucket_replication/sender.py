@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
     from rucket.jobs.bucket_replication.held_keys import HeldKeys
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange
+    from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata, StreamPosition
-    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.observe.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import ReplicaTarget

@@ -28,11 +28,11 @@ from rucket.jobs.regions.comparison_pass import (
     ReplicationBehindError,
 )
 from rucket.jobs.runner import Job, StepResult
-from rucket.model.comparison_messages import PassReport, PeerStatus, StatusQuery
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
+from rucket.model.messages.comparison_messages import PassReport, PeerStatus, StatusQuery
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
@@ -51,7 +51,7 @@ from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.comparison_pass import ComparisonPorts
-    from rucket.model.comparison_messages import Trigger
+    from rucket.model.messages.comparison_messages import Trigger
     from rucket.observe.comparison_metrics import ComparisonMetrics
     from rucket.state.commands import StreamNote
 

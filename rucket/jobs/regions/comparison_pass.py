@@ -17,7 +17,14 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from rucket.model.comparison_messages import (
+from rucket.model.errors import (
+    CorruptionError,
+    DeviceError,
+    EncryptionKeyError,
+    RegionRejectedError,
+)
+from rucket.model.identifiers.imported_ids import written_hlc
+from rucket.model.messages.comparison_messages import (
     CompareRequest,
     Offer,
     RangeDigest,
@@ -25,14 +32,7 @@ from rucket.model.comparison_messages import (
     Verdict,
     Verdicts,
 )
-from rucket.model.errors import (
-    CorruptionError,
-    DeviceError,
-    EncryptionKeyError,
-    RegionRejectedError,
-)
-from rucket.model.imported_ids import written_hlc
-from rucket.model.region_messages import Result, SentBucket, SentRemoval, SentVersion
+from rucket.model.messages.region_messages import Result, SentBucket, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
 from rucket.service.geo.comparison.notes import purge_horizon
 from rucket.service.geo.comparison.resolutions import (
@@ -63,8 +63,13 @@ from rucket.state.rules.stream_rules import stream_position
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Sequence
 
-    from rucket.model.comparison_messages import KeyRange, PassReport, Resolution, StatusQuery
-    from rucket.model.region_messages import Batch, SentChange
+    from rucket.model.messages.comparison_messages import (
+        KeyRange,
+        PassReport,
+        Resolution,
+        StatusQuery,
+    )
+    from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks

@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.jobs.regions.changes import read_changes
 from rucket.model.errors import RegionRejectedError
-from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyRequest, ObjectRef
+from rucket.model.messages.key_messages import OBJECTS_PER_REQUEST_MAX, KeyRequest, ObjectRef
+from rucket.model.messages.region_messages import Batch, Result, SentVersion
 from rucket.model.records import NULL_VERSION
-from rucket.model.region_messages import Batch, Result, SentVersion
 from rucket.ports.index import Table, read_ahead
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.move_links import find_dependent_deletions

@@ -9,7 +9,7 @@ import msgspec
 
 from rucket.model.errors import RegionRejectedError
 from rucket.model.hlc import physical_ms_of
-from rucket.model.region_messages import PROTOCOL_VERSION
+from rucket.model.messages.region_messages import PROTOCOL_VERSION
 from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.stream_notes import SENT_KEY, TARGETS_KEY
 from rucket.service.geo.watermarks import (
@@ -22,7 +22,7 @@ from rucket.state.commands import StreamNote
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
-    from rucket.model.region_messages import RegionHandshake
+    from rucket.model.messages.region_messages import RegionHandshake
 
 _CLOCK_SKEW_NOISE_MS: Final = 100
 _SENT_NOTE_INTERVAL_MS: Final = 10 * 60 * 1000

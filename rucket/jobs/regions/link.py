@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
     from rucket.jobs.regions.status import StreamStatus
     from rucket.jobs.regions.window import Reservation, Traffic
-    from rucket.model.region_messages import Batch
+    from rucket.model.messages.region_messages import Batch
     from rucket.ports.tasks import Promise
     from rucket.state.changes import Change
 

@@ -28,7 +28,7 @@ from rucket.jobs.regions.pieces import WindowedPieces
 from rucket.jobs.regions.window import REQUEST_COUNT_MAX, Traffic
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
-from rucket.model.region_messages import Result
+from rucket.model.messages.region_messages import Result
 from rucket.service.geo import outgoing
 from rucket.service.geo.send_order import Entry, SendOrder, plan
 from rucket.state.changes import VersionChange
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.jobs.regions.link import Link
-    from rucket.model.region_messages import BatchResponse
+    from rucket.model.messages.region_messages import BatchResponse
     from rucket.service.geo.outgoing import OutgoingBatch
     from rucket.service.geo.pending import PendingVersion
     from rucket.state.changes import Change

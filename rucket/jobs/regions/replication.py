@@ -44,9 +44,9 @@ from rucket.model.errors import (
 )
 from rucket.model.grant_order import DeliveryProgress
 from rucket.model.hlc import LOGICAL_BITS
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.holds import Hold, HoldReason
+from rucket.model.messages.region_messages import Batch
 from rucket.model.records import StreamPosition
-from rucket.model.region_messages import Batch
 from rucket.ports.jobs import JobName
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new

@@ -20,7 +20,7 @@ from rucket.model.errors import (
     RegionRejectedError,
 )
 from rucket.model.feature_versions import PENDING_FROM_VERSION
-from rucket.model.region_messages import SentVersion
+from rucket.model.messages.region_messages import SentVersion
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import (

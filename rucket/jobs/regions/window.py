@@ -13,8 +13,8 @@ import math
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rucket.model.algorithms.rate_meter import RateMeter
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
-from rucket.model.rate_meter import RateMeter
 
 if TYPE_CHECKING:
     from rucket.ports.clock import Clock

@@ -11,7 +11,7 @@ from rucket.migration.objects.report import PROBLEMS_KEPT, Problem
 from rucket.migration.objects.source import ChangedError, UncopyableError
 from rucket.migration.objects.transfer import BAD_DIGEST, Transfers
 from rucket.model.errors import OperatingError
-from rucket.model.imports import ChangeResult, RemoveVersion, UpdateVersion
+from rucket.model.objects.imports import ChangeResult, RemoveVersion, UpdateVersion
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.source import SourceBucket
     from rucket.migration.objects.target import TargetBucket
     from rucket.migration.objects.transfer import Copy
-    from rucket.model.imports import Change, StoredVersion
+    from rucket.model.objects.imports import Change, StoredVersion
 
 _BATCH_COUNT: Final = 128
 _BATCH_BYTES: Final = 1024 * 1024

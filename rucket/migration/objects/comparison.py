@@ -25,7 +25,7 @@ from rucket.migration.objects.survey import Survey
 from rucket.migration.objects.target import TargetBucket
 from rucket.migration.objects.workers import drain, run_all
 from rucket.model.errors import OperatingError
-from rucket.model.imports import ADDITIONS, StoredVersion
+from rucket.model.objects.imports import ADDITIONS, StoredVersion
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

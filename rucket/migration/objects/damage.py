@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rucket.migration.objects.listing import Listed
     from rucket.migration.objects.source import SourceBucket
-    from rucket.model.imports import StoredVersion
+    from rucket.model.objects.imports import StoredVersion
 
 SUSPECTS_MAX: Final = 100_000
 _WITNESSES_MAX: Final = 64

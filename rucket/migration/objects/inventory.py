@@ -17,7 +17,7 @@ import msgspec
 from rucket.migration.objects.listing import NULL_VERSION
 from rucket.migration.objects.views import COLUMNS, Views, decode_row
 from rucket.model.errors import OperatingError
-from rucket.model.imports import OPAQUE_ETAG_SUFFIX, StoredVersion
+from rucket.model.objects.imports import OPAQUE_ETAG_SUFFIX, StoredVersion
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.source import UncopyableError
-from rucket.model.imports import OPAQUE_ETAG_SUFFIX
+from rucket.model.objects.imports import OPAQUE_ETAG_SUFFIX
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.report import Options
     from rucket.migration.objects.source import SourceBucket
     from rucket.migration.objects.target import TargetBucket
-    from rucket.model.imports import StoredVersion, UpdateVersion
+    from rucket.model.objects.imports import StoredVersion, UpdateVersion
 
 ACCEPT_LOSSES: Final = "--accept-losses"
 _ACL_SAMPLE_INTERVAL: Final = 100

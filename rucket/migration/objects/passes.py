@@ -32,7 +32,7 @@ from rucket.migration.objects.survey import STOP_WRITERS, Survey
 from rucket.migration.objects.target import TargetBucket
 from rucket.migration.objects.workers import drain, run_all
 from rucket.model.errors import OperatingError
-from rucket.model.imports import ImportControl
+from rucket.model.objects.imports import ImportControl
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.inventory import Inventory, Pair
     from rucket.migration.objects.report import Observer, Options
     from rucket.migration.objects.views import Fingerprint
-    from rucket.model.imports import StoredVersion
+    from rucket.model.objects.imports import StoredVersion
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ import msgspec
 from rucket.migration.objects.connection import RejectedError, TransientError
 from rucket.migration.objects.coverage import vanished_advice
 from rucket.model.errors import OperatingError
-from rucket.model.imports import BucketModes, ImportControl, ImportState
+from rucket.model.objects.imports import BucketModes, ImportControl, ImportState
 
 if TYPE_CHECKING:
     from rucket.migration.objects.report import BucketReport, Options

@@ -16,7 +16,7 @@ from rucket.migration.objects.listing import (
     bare_etag,
     parse_time_ms,
 )
-from rucket.model.imports import ImportedPart, UpdateVersion
+from rucket.model.objects.imports import ImportedPart, UpdateVersion
 from rucket.model.records import Retention
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.connection import S3Connection
     from rucket.migration.objects.listing import Listed
     from rucket.migration.objects.report import Options
-    from rucket.model.imports import StoredVersion
+    from rucket.model.objects.imports import StoredVersion
     from rucket.ports.http_streams import StreamedResponse
     from rucket.wire.xml.reader import Element
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.migration.objects.listing import Page
     from rucket.migration.objects.report import Options
     from rucket.migration.objects.source import SourceBucket
-    from rucket.model.imports import StoredVersion
+    from rucket.model.objects.imports import StoredVersion
 
 _BUCKETS_PER_PAGE: Final = "1000"
 _OVERLAPPING_PAGE_SIZE_MIN: Final = 4

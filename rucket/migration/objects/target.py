@@ -13,7 +13,7 @@ import msgspec
 from rucket.migration.objects.connection import RejectedError, Stream
 from rucket.migration.objects.listing import bare_etag
 from rucket.model.errors import OperatingError
-from rucket.model.imports import (
+from rucket.model.objects.imports import (
     ChangeResult,
     ImportControl,
     ImportState,
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from rucket.migration.objects.changed_pages import ChangedPages, KeyRange
     from rucket.migration.objects.connection import S3Connection
-    from rucket.model.imports import BucketModes, Change, PutVersion, StoredVersion
+    from rucket.model.objects.imports import BucketModes, Change, PutVersion, StoredVersion
     from rucket.ports.http_peer import PeerResponse
 
 T = TypeVar("T")

@@ -20,10 +20,10 @@ from rucket.migration.objects.listing import bare_etag
 from rucket.migration.objects.losses import LossChecks
 from rucket.migration.objects.source import MismatchError
 from rucket.migration.objects.workers import Slots, drain
-from rucket.model.checksums import ChecksumAlgorithm
-from rucket.model.imports import ChangeResult, PutVersion
+from rucket.model.objects.checksums import ChecksumAlgorithm
+from rucket.model.objects.imports import ChangeResult, PutVersion
+from rucket.model.objects.storage_classes import DEFAULT_STORAGE_CLASS, STORAGE_CLASSES
 from rucket.model.records import Checksum
-from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS, STORAGE_CLASSES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.model.bulk_handshake import READY, SECRET_SIZE_BYTES, BulkOffer
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.bulk_handshake import READY, SECRET_SIZE_BYTES, BulkOffer
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.bulk_records import create_record_layer
 from rucket.net.duplex_protocol import limit_send_delay
 from rucket.ports.duplex import Duplex

@@ -1,4 +1,4 @@
-"""Opens bulk connections (`rucket.model.bulk_handshake`)."""
+"""Opens bulk connections (`rucket.model.messages.bulk_handshake`)."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from typing_extensions import override
 
-from rucket.model.bulk_handshake import BULK_PATH, READY, BulkOffer, decode_offer
 from rucket.model.errors import DeviceError
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.bulk_handshake import BULK_PATH, READY, BulkOffer, decode_offer
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
 from rucket.net.cluster.link_dialer import TlsDialer
 

@@ -23,9 +23,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF, HKDFExpand
 
-from rucket.model.bulk_handshake import BULK_PROTOCOL, SECRET_SIZE_BYTES
-from rucket.model.raw_buffers import uninitialized
-from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
+from rucket.model.encoding.raw_buffers import uninitialized
+from rucket.model.messages.bulk_handshake import BULK_PROTOCOL, SECRET_SIZE_BYTES
+from rucket.model.messages.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from typing_extensions import override
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import DeviceError, DeviceUnavailableError
-from rucket.model.link_frames import Lane
-from rucket.model.link_messages import (
+from rucket.model.messages.link_frames import Lane
+from rucket.model.messages.link_messages import (
     CALL_COST_BYTES,
     WINDOW_BYTES,
     CancelUpload,
@@ -43,7 +43,7 @@ from rucket.ports.replicas import BlobHead, ReplicaUpload
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from rucket.model.link_messages import Reply
+    from rucket.model.messages.link_messages import Reply
     from rucket.model.names import BlobId
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer

@@ -17,7 +17,7 @@ import uvloop
 from typing_extensions import override
 
 from rucket.model.errors import DeviceError
-from rucket.model.link_messages import LINK_PATH, PROTOCOL
+from rucket.model.messages.link_messages import LINK_PATH, PROTOCOL
 from rucket.net.client_transports import open_transport
 from rucket.net.duplex_protocol import DuplexProtocol
 from rucket.net.elastic_threads import ElasticThreads

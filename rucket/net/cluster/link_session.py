@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.model.link_frames import FrameReader, FrameWriter, Lane
-from rucket.model.link_messages import (
+from rucket.model.messages.link_frames import FrameReader, FrameWriter, Lane
+from rucket.model.messages.link_messages import (
     FROM_SERVER,
     Closing,
     KeepAlive,
@@ -20,13 +20,13 @@ from rucket.model.link_messages import (
     decode_message,
     encode_header,
 )
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.ports.duplex import BulkHandler
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.link_messages import ClientMessage, ServerMessage
+    from rucket.model.messages.link_messages import ClientMessage, ServerMessage
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer
     from rucket.ports.duplex import Duplex

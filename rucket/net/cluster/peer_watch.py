@@ -13,8 +13,8 @@ import threading
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.model.health import Health
-from rucket.model.node_space import AMPLE_BYTES
+from rucket.model.algorithms.health import Health
+from rucket.model.messages.node_space import AMPLE_BYTES
 from rucket.net.cluster.link_dialer import LinkLoop
 from rucket.net.elastic_threads import ElasticThreads
 

@@ -11,8 +11,9 @@
     watchdog            probes the peer if a request has waited for `WAIT_S_MAX`
                           └── no response ──> the peer is down: requests in progress are aborted,
                                               and new requests fail until it responds again
-    heartbeat           every second, feeds the failure detector (`rucket.model.health`). Only one
-                        process per node sends heartbeats (`rucket.net.cluster.peer_watch`).
+    heartbeat           every second, feeds the failure detector
+                        (`rucket.model.algorithms.health`). Only one process per node sends
+                        heartbeats (`rucket.net.cluster.peer_watch`).
 
 If a peer dies or hangs, the first callers therefore wait briefly, and later callers do not wait at
 all. A peer that is slow on a single request but responds to the probe is not marked as down.
@@ -33,15 +34,19 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 from typing_extensions import override
 
-from rucket.model.crc32c import crc32c
+from rucket.model.algorithms.health import HEARTBEAT_S, FailureDetector, Health
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.encoding.type_analysis import analyze_types
 from rucket.model.errors import DeviceError, DeviceUnavailableError
-from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
-from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
-from rucket.model.holding_messages import decode_held
-from rucket.model.link_messages import SMALL_TRANSFER_BYTES_MAX
-from rucket.model.node_space import AMPLE_BYTES
-from rucket.model.records import UNDECODABLE
-from rucket.model.replica_messages import (
+from rucket.model.messages.group_messages import (
+    decode_bulk_read,
+    decode_confirmations,
+    encode_digests,
+)
+from rucket.model.messages.holding_messages import decode_held
+from rucket.model.messages.link_messages import SMALL_TRANSFER_BYTES_MAX
+from rucket.model.messages.node_space import AMPLE_BYTES
+from rucket.model.messages.replica_messages import (
     BACKLOG,
     CRC,
     CRC_HEADER,
@@ -55,7 +60,7 @@ from rucket.model.replica_messages import (
     MalformedMessageError,
     decode_sizes,
 )
-from rucket.model.type_analysis import analyze_types
+from rucket.model.records import UNDECODABLE
 from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.link_dialer import MainLoop, TlsDialer
@@ -81,7 +86,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from struct import Struct
 
-    from rucket.model.group_messages import BulkRead, GroupDigest
+    from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.net.http_client import Connection, HttpClient, HttpResponse
     from rucket.ports.blob_streams import StoredBytes

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 import msgspec
 
-from rucket.model.percent_escapes import unescape
+from rucket.model.encoding.percent_escapes import unescape
 from rucket.net.http.forwarding_headers import apply_forwarding_headers
 from rucket.net.http.request_body import (
     ChunkedBody,
@@ -54,7 +54,7 @@ from rucket.ports.asgi import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.net.http.limits import HttpLimits
     from rucket.net.http.proxied_client import ProxyHeaderResult
     from rucket.net.http.proxy_header import ClientTls

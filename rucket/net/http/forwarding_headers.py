@@ -10,14 +10,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.bind_address import PORT_MAX
-from rucket.model.client_address import client_address, is_within
+from rucket.model.encoding.bind_address import PORT_MAX
+from rucket.model.encoding.client_address import client_address, is_within
 from rucket.ports.asgi import CIPHER_SUITE, TLS_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.ports.asgi import HeaderPairs, Scope
 
 _FOR: Final = b"x-forwarded-for"

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.net.http.connection import ConnectionOwner
     from rucket.net.http.early_refusal import EarlyRefusal
 

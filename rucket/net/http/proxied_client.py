@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from rucket.model.client_address import is_within
+from rucket.model.encoding.client_address import is_within
 from rucket.net.acceptor import peek_first_bytes
 from rucket.net.http.proxy_header import (
     NO_HEADER,
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.net.http.proxy_header import ClientTls
 
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 
-from rucket.model.bind_address import PORT_MAX
-from rucket.model.client_address import client_address
+from rucket.model.encoding.bind_address import PORT_MAX
+from rucket.model.encoding.client_address import client_address
 from rucket.net.http.forwarding_headers import cipher_suite_name, tls_version_name
 
 SIZE_BYTES_MAX: Final = 4096

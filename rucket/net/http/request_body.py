@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import httptools
 from typing_extensions import override
 
-from rucket.model.raw_buffers import uninitialized
+from rucket.model.encoding.raw_buffers import uninitialized
 
 SMALL_BUFFER_BYTES: Final = 64 * 1024
 LARGE_BUFFER_BYTES: Final = 1024 * 1024

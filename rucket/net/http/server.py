@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.net.http.limits import HttpLimits
     from rucket.net.http.request_body import BufferBudget
     from rucket.net.http.request_head import MalformedRequestError

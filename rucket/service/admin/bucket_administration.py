@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.compatibility import COMPATIBILITY, BucketCompatibility
-from rucket.model.configurations import (
+from rucket.model.buckets.compatibility import COMPATIBILITY, BucketCompatibility
+from rucket.model.buckets.configurations import (
     OWNERSHIP,
     OwnershipControls,
     OwnershipRule,

@@ -7,7 +7,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.bind_address import parse_bind_address, parse_member_address, ports_collide
+from rucket.model.encoding.bind_address import (
+    parse_bind_address,
+    parse_member_address,
+    ports_collide,
+)
 from rucket.model.errors import (
     InvalidArgument,
     InvalidRequest,
@@ -34,7 +38,7 @@ from rucket.state.rules.cluster_rules import NODE_COUNT_MIN, node_removal_refusa
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from rucket.model.bind_address import BindAddress
+    from rucket.model.encoding.bind_address import BindAddress
     from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
     from rucket.service.context import GatewayContext
 

@@ -9,8 +9,8 @@ import msgspec
 
 from rucket.cluster.tolerance import NodeCondition, Tolerance, new_layouts, tolerance
 from rucket.model.errors import OperatingError
+from rucket.model.identifiers.slot_ids import SLOT_COUNT_MAX
 from rucket.model.records import NodeState
-from rucket.model.slot_ids import SLOT_COUNT_MAX
 from rucket.ports.cluster import VOTING_ROLES
 from rucket.ports.jobs import JobName
 from rucket.service.admin.capacity import read_cluster_map

@@ -14,7 +14,7 @@ from rucket.cluster.placement import ClusterMap, FragmentsPer
 from rucket.cluster.tolerance import NodeCondition, Tolerance, new_layouts, tolerance
 from rucket.model.errors import CorruptionError, InvalidArgument, UnknownFormatError
 from rucket.model.feature_versions import SLOTS_VERSION
-from rucket.model.slot_ids import layout_of
+from rucket.model.identifiers.slot_ids import layout_of
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.admin.capacity import (
@@ -34,8 +34,8 @@ from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rucket.model.identifiers.slot_ids import StripeLayout
     from rucket.model.records import Extent
-    from rucket.model.slot_ids import StripeLayout
     from rucket.ports.index import Snapshot
     from rucket.ports.monitoring import NodeStatus
     from rucket.service.context import GatewayContext

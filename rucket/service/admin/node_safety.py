@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.cluster.tolerance import Tolerance  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.algorithms.health import Health
 from rucket.model.errors import LogPositionLostError, NoSuchNode, OperatingError
-from rucket.model.health import Health
 from rucket.model.records import NodeState
 from rucket.ports.cluster import UNREACHABLE, VOTING_ROLES
 from rucket.ports.database import DatabaseUnavailableError

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import encode_configuration
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.quotas import LIMIT_MAX, QUOTA, BucketQuota, quota_of
 from rucket.model.errors import InvalidArgument
 from rucket.model.feature_versions import QUOTAS_VERSION
-from rucket.model.quotas import LIMIT_MAX, QUOTA, BucketQuota, quota_of
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id

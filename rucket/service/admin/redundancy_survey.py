@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.holding_messages import PACKED_IDS_PER_REQUEST_MAX
+from rucket.model.messages.holding_messages import PACKED_IDS_PER_REQUEST_MAX
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table, scan_table

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 from typing_extensions import override
 
+from rucket.model.encoding.json_lines import encode_line
 from rucket.model.feature_versions import AUDIT_VERSION
-from rucket.model.json_lines import encode_line
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version

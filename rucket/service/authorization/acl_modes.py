@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     ACL,
     OWNERSHIP,
     POLICY,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.client_address import is_within
+from rucket.model.encoding.client_address import is_within
 from rucket.model.errors import AccessDenied
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.actions import is_admin_action
@@ -26,7 +26,7 @@ from rucket.service.authorization.prefix_samples import prefix_samples
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.policy.requester import Requester
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceSettings

@@ -35,8 +35,8 @@ from typing import TYPE_CHECKING, NamedTuple, Self
 
 import msgspec
 
-from rucket.model.compatibility import COMPATIBILITY
-from rucket.model.configurations import (
+from rucket.model.buckets.compatibility import COMPATIBILITY
+from rucket.model.buckets.configurations import (
     ACL,
     OWNERSHIP,
     POLICY,

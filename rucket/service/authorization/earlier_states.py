@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.service.authorization.principal_keys import principal_values
 from rucket.state.grants.ordering import EARLIER_ACCESS_CODEC

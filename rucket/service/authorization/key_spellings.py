@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, Self, TypeVar
 
-from rucket.model.compatibility import compatibility_of, strip_slashes
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.policy.bucket_policy import Effect, read_policy
 from rucket.policy.identity_policy import read_identity_policy

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.compatibility import compatibility_of, strip_slashes
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
+from rucket.model.buckets.configurations import POLICY
 from rucket.policy.bucket_policy import Effect, read_policy
 from rucket.policy.condition_keys import EXISTING_TAG
 from rucket.policy.identity_policy import read_identity_policy

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rucket.model.configurations import ACL, POLICY
+from rucket.model.buckets.configurations import ACL, POLICY
 from rucket.service.authorization.decision import decide
 
 if TYPE_CHECKING:

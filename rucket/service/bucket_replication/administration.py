@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket.model.hlc import physical_ms_of
-from rucket.model.version_ids import format_version_id
+from rucket.model.identifiers.version_ids import format_version_id
 from rucket.service.bucket_replication.notes import (
     PendingComparison,
     comparisons_of,

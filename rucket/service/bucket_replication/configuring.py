@@ -6,11 +6,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import encode_configuration, find_configuration
+from rucket.model.buckets.configurations import encode_configuration, find_configuration
+from rucket.model.buckets.replication import REPLICATION, RuleSpan, StoredReplication
 from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
-from rucket.model.replication import REPLICATION, RuleSpan, StoredReplication
 from rucket.service.bucket_replication.notes import PendingComparison, new_comparison, stream_name
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.commits import committed, new_commit_id
@@ -23,9 +23,9 @@ from rucket.state.rules.stream_rules import stream_position
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.model.delegation import Delegation
+    from rucket.model.buckets.delegation import Delegation
+    from rucket.model.buckets.replication import ReplicationConfiguration, ReplicationRule
     from rucket.model.records import BucketInfo
-    from rucket.model.replication import ReplicationConfiguration, ReplicationRule
     from rucket.service.context import ServiceContext
 
 PAST_RULES_MAX = 1000

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
-from rucket.model.imported_ids import split_internal_id
+from rucket.model.identifiers.imported_ids import split_internal_id
 from rucket.model.records import Record, VersionName
 from rucket.state.commands import StreamNote
 from rucket.state.rows import Codec, decode_ordered, ordered

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.configurations import encode_configuration, find_configuration
-from rucket.model.encryption import SSE_C, SSE_KMS, decode_encryption_record
+from rucket.model.buckets.configurations import encode_configuration, find_configuration
+from rucket.model.buckets.replication import REPLICATION, DestinationBucket, StoredReplication
 from rucket.model.errors import AccessDenied, InvalidRequest
 from rucket.model.feature_versions import DELEGATION_VERSION
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.model.replication import REPLICATION, DestinationBucket, StoredReplication
+from rucket.model.objects.encryption import SSE_C, SSE_KMS, decode_encryption_record
 from rucket.policy.access_control_list import canned_acl, stored_acl
 from rucket.policy.condition_keys import EXISTING_TAG
 from rucket.service.authorization.acl_modes import acl_mode
@@ -46,9 +46,9 @@ from rucket.state.rows import find_bucket
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.model.delegation import Delegation
+    from rucket.model.buckets.delegation import Delegation
+    from rucket.model.buckets.replication import ReplicationConfiguration, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import ReplicationConfiguration, ReplicationRule
     from rucket.policy.policy_conditions import ConditionContext
     from rucket.service.authorization.decision import Access, Decision
     from rucket.service.bucket_replication.targets import SourceVersion

@@ -12,18 +12,23 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.commit_ids import is_unreplicated_id
-from rucket.model.configurations import decode_configuration
-from rucket.model.imported_ids import is_imported
-from rucket.model.imports import import_end_hlc
+from rucket.model.buckets.configurations import decode_configuration
+from rucket.model.buckets.replication import (
+    REPLICATION,
+    DestinationBucket,
+    RuleSpan,
+    StoredReplication,
+)
+from rucket.model.identifiers.commit_ids import is_unreplicated_id
+from rucket.model.identifiers.imported_ids import is_imported
+from rucket.model.objects.imports import import_end_hlc
 from rucket.model.records import REPLICA
-from rucket.model.replication import REPLICATION, DestinationBucket, RuleSpan, StoredReplication
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rucket.model.buckets.replication import ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import ReplicationRule
 
 NO_DESTINATIONS: Final[Mapping[DestinationBucket, ReplicationRule]] = {}
 

@@ -31,8 +31,8 @@ from rucket.state.rules.stream_rules import (
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.index import Snapshot
 
 _NOTES_MAX: Final = 1000

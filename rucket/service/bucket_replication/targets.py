@@ -10,8 +10,8 @@ from rucket.model.errors import OperatingError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import DestinationBucket, ReplicationRule
 
 LARGE_SIZE_BYTES_MIN: Final = 64 * 1024**2
 """Objects of this size are sent to a remote server separately from smaller objects."""

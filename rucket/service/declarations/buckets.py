@@ -6,8 +6,8 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.model.compatibility import compatibility_documents
-from rucket.model.configurations import (
+from rucket.model.buckets.compatibility import compatibility_documents
+from rucket.model.buckets.configurations import (
     ACL,
     OBJECT_LOCK,
     OWNERSHIP,

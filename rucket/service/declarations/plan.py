@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import ACL, OWNERSHIP, POLICY
-from rucket.model.declared_items import DeclaredGrants, DeclaredItems
+from rucket.model.buckets.configurations import ACL, OWNERSHIP, POLICY
+from rucket.model.buckets.declared_items import DeclaredGrants, DeclaredItems
 from rucket.policy.bucket_policy import Effect, read_policy
 
 if TYPE_CHECKING:

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Final
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from rucket.model.encryption import (
+from rucket.model.errors import CorruptionError
+from rucket.model.objects.encryption import (
     TAG_SIZE_BYTES,
     chunk_count,
     plain_size_bytes,
     stream_size_bytes,
 )
-from rucket.model.errors import CorruptionError
 from rucket.service.encryption.key_ring import NONCE_SIZE_BYTES, DataKey, derive
 
 if TYPE_CHECKING:

@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from rucket.model.encryption import (
+from rucket.model.errors import CorruptionError, EncryptionKeyError
+from rucket.model.objects.encryption import (
     CHUNK_SIZE_BYTES,
     ENCRYPTION_FORMAT_VERSION,
     SSE_S3,
@@ -22,7 +23,6 @@ from rucket.model.encryption import (
     decode_encryption_record,
     encode_encryption_record,
 )
-from rucket.model.errors import CorruptionError, EncryptionKeyError
 
 if TYPE_CHECKING:
     from rucket.ports.random import Random

@@ -7,14 +7,6 @@ from collections import OrderedDict
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.encryption import (
-    SSE_C,
-    SSE_KMS,
-    SSE_S3,
-    decode_encryption_record,
-    stream_size_bytes,
-    streams_of,
-)
 from rucket.model.errors import (
     CorruptionError,
     EncryptionKeyError,
@@ -22,7 +14,15 @@ from rucket.model.errors import (
     KMSNotFoundException,
 )
 from rucket.model.names import BlobId
-from rucket.model.part_lookup import derived
+from rucket.model.objects.encryption import (
+    SSE_C,
+    SSE_KMS,
+    SSE_S3,
+    decode_encryption_record,
+    stream_size_bytes,
+    streams_of,
+)
+from rucket.model.objects.part_lookup import derived
 from rucket.service.blob_span import BlobSpan
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import MasterKey, new_data_key

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.region_messages import Result, SentVersion
+from rucket.model.messages.region_messages import Result, SentVersion
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.horizon import HorizonCheck, last_deleted_hlc
 from rucket.service.geo.comparison.notes import latest_trigger
@@ -27,8 +27,8 @@ from rucket.service.geo.comparison.resolutions import gap_of, resolution_for
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
+    from rucket.model.messages.region_messages import Batch, BatchResponse
     from rucket.model.records import BucketState
-    from rucket.model.region_messages import Batch, BatchResponse
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext, ServiceSettings
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.imported_ids import written_hlc
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import REPLICA
-from rucket.model.replication import REPLICATION
 from rucket.service.bucket_replication.status import COMPLETED, PENDING, awaits_tag_replication
 from rucket.service.geo.comparison.notes import awaits_comparison
 from rucket.service.geo.full_sync import FullSync

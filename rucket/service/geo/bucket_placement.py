@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from rucket.model.configurations import PLACEMENT, encode_configuration
+from rucket.model.buckets.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
 from rucket.service.context import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
 from rucket.service.geo.coordination import coordinator_of
@@ -15,7 +15,9 @@ from rucket.service.s3.buckets import existing_bucket, put_configuration
 
 
 class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):
-    """Changes to `rucket.model.configurations.BucketPlacement`. None leaves a setting unchanged."""
+    """Changes to `rucket.model.buckets.configurations.BucketPlacement`. None leaves a setting
+    unchanged.
+    """
 
     home_region: str | None = None
     consistency: Literal["Local", "Regional", "Global"] | None = None

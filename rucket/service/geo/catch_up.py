@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.holds import HoldReason
-from rucket.model.region_messages import BARRIER, Batch
+from rucket.model.jobs.holds import HoldReason
+from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.notes import awaited_regions
 from rucket.service.geo.old_state import CALL_TIMEOUT_S, IncompleteStateError
@@ -37,8 +37,8 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from rucket.model.messages.region_messages import RegionHandshake
     from rucket.model.records import BucketInfo
-    from rucket.model.region_messages import RegionHandshake
     from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
     from rucket.service.geo.key_histories import Differences

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument, NoSuchVersion
-from rucket.model.imported_ids import modified_ms
+from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import VersionName
 from rucket.service.commits import committed, new_commit_id

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from typing_extensions import override
 
-from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.errors import (
     CommitUnknownError,
     OperatingError,
@@ -26,9 +25,10 @@ from rucket.model.errors import (
     RegionUnreachableError,
     ServiceUnavailable,
 )
-from rucket.model.key_messages import ConditionalWrite, ObjectRef
+from rucket.model.identifiers.commit_ids import is_unreplicated_id
+from rucket.model.messages.key_messages import ConditionalWrite, ObjectRef
+from rucket.model.messages.region_messages import SentVersion
 from rucket.model.records import Content, VersionName
-from rucket.model.region_messages import SentVersion
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.delivery import TIMEOUT_S

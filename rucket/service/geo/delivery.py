@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import RegionRejectedError
-from rucket.model.region_messages import Result
+from rucket.model.messages.region_messages import Result
 from rucket.service.geo.sending import send_in_pieces
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rucket.model.configurations import encode_configuration
-from rucket.model.region_messages import (
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.messages.region_messages import (
     BatchResponse,
     Result,
     SentAccessKey,
@@ -44,8 +44,8 @@ from rucket.state.rules.bucket_merging import bucket_state
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping
 
+    from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.model.records import BucketState, ObjectMetadata
-    from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.key_messages import ObjectRef
+from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.records import NULL_VERSION, ObjectMetadata, VersionHistory
 from rucket.service.geo.key_state import tombstones_of
 from rucket.state.causality import change_timestamps, deletion_hlc, with_change_timestamps

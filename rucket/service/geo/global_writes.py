@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import CommitUnknownError
-from rucket.model.key_messages import ObjectRef
-from rucket.model.region_messages import Result
+from rucket.model.messages.key_messages import ObjectRef
+from rucket.model.messages.region_messages import Result
 from rucket.service.geo.delivery import MERGED, deliver
 from rucket.service.geo.grant_order import order_of_global_write
 from rucket.service.geo.key_state import state_of

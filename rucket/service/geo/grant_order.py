@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import PLACEMENT
+from rucket.model.buckets.configurations import PLACEMENT
 from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingChanges
 from rucket.model.hlc import physical_ms_of
-from rucket.model.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
+from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import pending_versions
@@ -36,8 +36,8 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
 
 if TYPE_CHECKING:
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import BucketState, StreamPosition
-    from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

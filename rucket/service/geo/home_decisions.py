@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import CommitUnknownError, RegionRejectedError, ServiceUnavailable
-from rucket.model.key_messages import ObjectRef, WriteDecision
+from rucket.model.messages.key_messages import ObjectRef, WriteDecision
+from rucket.model.messages.region_messages import MalformedMessageError
 from rucket.model.records import Content, MultipartUpload
-from rucket.model.region_messages import MalformedMessageError
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.incoming import IncomingChanges, upload_name
@@ -59,9 +59,9 @@ from rucket.state.rows import (
 from rucket.state.rules.object_rules import write_refusal
 
 if TYPE_CHECKING:
-    from rucket.model.key_messages import ConditionalWrite
+    from rucket.model.messages.key_messages import ConditionalWrite
+    from rucket.model.messages.region_messages import SentVersion
     from rucket.model.records import Record
-    from rucket.model.region_messages import SentVersion
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.key_sync import KeySync

@@ -21,13 +21,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.encryption import SSE_S3, decode_encryption_record, streams_of
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import REVIVAL_VERSION
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
-from rucket.model.names import ID_SIZE_BYTES
-from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     BARRIER,
     Batch,
     BatchResponse,
@@ -39,6 +36,9 @@ from rucket.model.region_messages import (
     SentUser,
     SentVersion,
 )
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.objects.encryption import SSE_S3, decode_encryption_record, streams_of
+from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
 from rucket.ports.index import Table, read_ahead
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
@@ -90,8 +90,8 @@ from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.tombstones import find_conflict, history_key
 
 if TYPE_CHECKING:
+    from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState, MultipartUpload, Record, StreamPosition
-    from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

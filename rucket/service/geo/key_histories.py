@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.comparison_messages import Offer, Verdict
-from rucket.model.compatibility import COMPATIBILITY
-from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK, PLACEMENT
-from rucket.model.imports import IMPORT
-from rucket.model.key_messages import HistoryPosition, KeyReply
+from rucket.model.buckets.compatibility import COMPATIBILITY
+from rucket.model.buckets.configurations import LIFECYCLE, OBJECT_LOCK, PLACEMENT
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.messages.comparison_messages import Offer, Verdict
+from rucket.model.messages.key_messages import HistoryPosition, KeyReply
+from rucket.model.messages.region_messages import Batch, SentRemoval, SentVersion
+from rucket.model.objects.imports import IMPORT
 from rucket.model.records import NULL_VERSION
-from rucket.model.region_messages import Batch, SentRemoval, SentVersion
-from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table, read_ahead
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.rejoining import origin_of
@@ -35,7 +35,7 @@ from rucket.state.tombstones import decode_history_key, history_key, is_deleted_
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from rucket.model.key_messages import KeyRequest, ObjectRef
+    from rucket.model.messages.key_messages import KeyRequest, ObjectRef
     from rucket.model.records import BucketInfo, BucketState, ObjectMetadata, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceSettings

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.imported_ids import foreign_id_of
-from rucket.model.imports import IMPORT
-from rucket.model.key_messages import ObjectRef
+from rucket.model.identifiers.imported_ids import foreign_id_of
+from rucket.model.identifiers.version_ids import format_version_id
+from rucket.model.messages.key_messages import ObjectRef
+from rucket.model.objects.imports import IMPORT
 from rucket.model.records import NULL_VERSION
-from rucket.model.version_ids import format_version_id
 from rucket.ports.index import Table
 from rucket.service.geo.arrival import has_passed
 from rucket.service.geo.stream_notes import STREAM_PREFIX

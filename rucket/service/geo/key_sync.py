@@ -23,8 +23,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyReply, KeyRequest, ObjectRef
-from rucket.model.region_messages import Result, SentRemoval, SentVersion
+from rucket.model.messages.key_messages import (
+    OBJECTS_PER_REQUEST_MAX,
+    KeyReply,
+    KeyRequest,
+    ObjectRef,
+)
+from rucket.model.messages.region_messages import Result, SentRemoval, SentVersion
 from rucket.ports.index import read_ahead
 from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
 from rucket.service.geo.incoming import IncomingChanges
@@ -43,8 +48,8 @@ from rucket.state.tombstones import find_tombstone, is_known
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.model.records import BucketInfo
-    from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.messages.region_messages import SentRemoval
 from rucket.model.records import NULL_VERSION, ObjectMetadata
-from rucket.model.region_messages import SentRemoval
 from rucket.state.causality import is_newer
 from rucket.state.moves import moves_in, stored_moves
 from rucket.state.object_versions import arrival_hlc, find_version
@@ -29,8 +29,8 @@ from rucket.state.tombstones import find_conflict, find_tombstone
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
+    from rucket.model.messages.region_messages import SentVersion
     from rucket.model.records import Move, Tombstone
-    from rucket.model.region_messages import SentVersion
     from rucket.ports.index import Snapshot
 
 _LINKS_MAX: Final = 64

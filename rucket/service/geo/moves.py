@@ -22,8 +22,8 @@ from rucket.model.errors import (
     EncryptionKeyError,
     RegionRejectedError,
 )
-from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyRequest, ObjectRef
-from rucket.model.region_messages import Batch, Result, SentVersion
+from rucket.model.messages.key_messages import OBJECTS_PER_REQUEST_MAX, KeyRequest, ObjectRef
+from rucket.model.messages.region_messages import Batch, Result, SentVersion
 from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.move_links import (
     Place,

@@ -20,7 +20,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket.model.comparison_messages import (
+from rucket.model.errors import OperatingError
+from rucket.model.feature_versions import HOLDS_VERSION, RECORDED_PURGES_VERSION
+from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.jobs.holds import HeldError, Hold, HoldReason
+from rucket.model.messages.comparison_messages import (
     CompareRequest,
     Offer,
     PeerStatus,
@@ -28,12 +32,8 @@ from rucket.model.comparison_messages import (
     Verdict,
     Verdicts,
 )
-from rucket.model.errors import OperatingError
-from rucket.model.feature_versions import HOLDS_VERSION, RECORDED_PURGES_VERSION
-from rucket.model.hlc import LOGICAL_BITS
-from rucket.model.holds import HeldError, Hold, HoldReason
-from rucket.model.key_messages import HistoryPosition, KeyRequest, ObjectRef
-from rucket.model.region_messages import BARRIER, Batch
+from rucket.model.messages.key_messages import HistoryPosition, KeyRequest, ObjectRef
+from rucket.model.messages.region_messages import BARRIER, Batch
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.former_peers import unconfigured_peers
 from rucket.service.geo.key_histories import Differences, read_histories, undecided_keys
@@ -47,9 +47,9 @@ from rucket.state.rules.bucket_merging import joined_region_name
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 
-    from rucket.model.key_messages import KeyReply
+    from rucket.model.messages.key_messages import KeyReply
+    from rucket.model.messages.region_messages import RegionHandshake
     from rucket.model.records import BucketInfo
-    from rucket.model.region_messages import RegionHandshake
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext

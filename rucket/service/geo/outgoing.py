@@ -1,4 +1,4 @@
-"""Converts local changes into messages for another region (`rucket.model.region_messages`).
+"""Converts local changes into messages for a peer (`rucket.model.messages.region_messages`).
 
 All rows are read from a single snapshot, which is released before any blob is read. Small bodies
 are included in the message. For a large body, only the row is sent, and the other region requests
@@ -23,8 +23,7 @@ from rucket.model.errors import (
     MissingBlobError,
     RegionRejectedError,
 )
-from rucket.model.names import BlobId
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     CHANGES_PER_BATCH_MAX,
     Batch,
     SentAccessKey,
@@ -35,6 +34,7 @@ from rucket.model.region_messages import (
     SentUser,
     SentVersion,
 )
+from rucket.model.names import BlobId
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.notes import purged_hlc
 from rucket.service.geo.ended_acls import ended_acls
@@ -71,8 +71,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.errors import OperatingError
+    from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState, Content
-    from rucket.model.region_messages import SentChange
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.ports.threads import Lock

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import PLACEMENT, BucketPlacement, find_configuration
+from rucket.model.buckets.configurations import PLACEMENT, BucketPlacement, find_configuration
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

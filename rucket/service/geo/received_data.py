@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.model.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.errors import RegionRejectedError
+from rucket.model.objects.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.records import Content
 from rucket.service.s3.ingest import BUFFER_SIZE_BYTES, discard, ingest
 

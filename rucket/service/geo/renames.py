@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.region_messages import SentVersion
+from rucket.model.messages.region_messages import SentVersion
 from rucket.state.causality import had_seen
 from rucket.state.changes import VersionChange
 from rucket.state.commands import MergeVersion
@@ -24,8 +24,8 @@ from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import VersionName
-    from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
 

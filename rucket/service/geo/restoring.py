@@ -22,8 +22,7 @@ from rucket.model.errors import (
     CorruptionError,
 )
 from rucket.model.feature_versions import SET_ASIDE_VERSION
-from rucket.model.records import Record
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     Result,
     SentAccessKey,
     SentBucket,
@@ -31,6 +30,7 @@ from rucket.model.region_messages import (
     SentVersion,
     UploadRequest,
 )
+from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
 from rucket.ports.transfer_window import TransferWindow
@@ -59,7 +59,7 @@ from rucket.state.set_aside import totals_by_target
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.region_messages import Batch, SentChange
+    from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader, Snapshot
     from rucket.service.context import ServiceContext

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from rucket.model.encryption import decode_encryption_record
 from rucket.model.errors import (
     RegionRejectedError,
 )
-from rucket.model.region_messages import Result, SentVersion, UploadRequest
+from rucket.model.messages.region_messages import Result, SentVersion, UploadRequest
+from rucket.model.objects.encryption import decode_encryption_record
 from rucket.service.geo.incoming import upload_name
 from rucket.service.geo.outgoing import MOVES_MAX, READ_ERRORS, current_content, raise_unreadable
 from rucket.state.rows import find_statistics

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
+from rucket.model.messages.region_messages import PIECE_SIZE_BYTES_MAX, UploadState
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
-from rucket.model.region_messages import PIECE_SIZE_BYTES_MAX, UploadState
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.incoming import transfers_of, upload_name
@@ -28,7 +28,7 @@ from rucket.state.rows import TRANSFERS_ID, find_upload, part_number_of_row
 from rucket.state.rules.encryption_rules import INACTIVE_KEY
 
 if TYPE_CHECKING:
-    from rucket.model.region_messages import UploadRequest
+    from rucket.model.messages.region_messages import UploadRequest
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

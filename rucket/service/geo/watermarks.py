@@ -22,8 +22,8 @@ from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stre
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.messages.region_messages import RegionHandshake
     from rucket.model.records import StreamPosition
-    from rucket.model.region_messages import RegionHandshake
     from rucket.ports.index import Snapshot
 
 

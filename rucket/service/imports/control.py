@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.compatibility import BucketCompatibility, compatibility_of
-from rucket.model.configurations import ACL, OWNERSHIP
+from rucket.model.buckets.compatibility import BucketCompatibility, compatibility_of
+from rucket.model.buckets.configurations import ACL, OWNERSHIP
 from rucket.model.errors import InvalidArgument, InvalidBucketState, OperatingError
 from rucket.model.feature_versions import IMPORTS_VERSION
-from rucket.model.imports import import_of, is_importing
+from rucket.model.objects.imports import import_of, is_importing
 from rucket.service.admin.bucket_administration import ignore_acls, set_compatibility
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.coordination import coordinator_of
@@ -21,7 +21,7 @@ from rucket.state.commands import ChangeImport
 from rucket.state.import_access import STALE_PASS
 
 if TYPE_CHECKING:
-    from rucket.model.imports import BucketModes, ImportControl, ImportState
+    from rucket.model.objects.imports import BucketModes, ImportControl, ImportState
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
 

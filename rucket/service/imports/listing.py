@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.encryption import hides_content
 from rucket.model.errors import InvalidArgument
-from rucket.model.imported_ids import is_imported_from, modified_ms
-from rucket.model.imports import StoredVersion, StoredVersions, import_of
+from rucket.model.identifiers.imported_ids import is_imported_from, modified_ms
+from rucket.model.identifiers.version_ids import version_id_of
+from rucket.model.objects.encryption import hides_content
+from rucket.model.objects.imports import StoredVersion, StoredVersions, import_of
 from rucket.model.records import UNDECODABLE, VersionName
-from rucket.model.version_ids import version_id_of
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.object_versions import name_of
 

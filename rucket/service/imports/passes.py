@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from rucket.model.errors import InvalidBucketState, NoSuchUpload, NoSuchVersion
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.imported_ids import imported_id, modified_ms, origin_of
-from rucket.model.imports import ADDITIONS, PutVersion, import_of
+from rucket.model.identifiers.imported_ids import imported_id, modified_ms, origin_of
+from rucket.model.identifiers.version_ids import NULL_VERSION_ID
+from rucket.model.objects.imports import ADDITIONS, PutVersion, import_of
 from rucket.model.records import Content, ObjectMetadata
-from rucket.model.version_ids import NULL_VERSION_ID
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.comparison.ranges import immutable_fields
 from rucket.service.index_prefetch import look_up_rows
@@ -27,7 +27,7 @@ from rucket.state.placement import placement_group
 from rucket.state.rules.import_rules import find_by_id, null_floor_hlc
 
 if TYPE_CHECKING:
-    from rucket.model.imports import Change, RemoveVersion, UpdateVersion
+    from rucket.model.objects.imports import Change, RemoveVersion, UpdateVersion
     from rucket.model.records import BucketInfo, Record
     from rucket.service.context import ServiceContext
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidPart
-from rucket.model.imports import is_importing
+from rucket.model.objects.imports import is_importing
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id

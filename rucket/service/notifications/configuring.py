@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import encode_configuration
-from rucket.model.errors import (
-    InvalidRequest,
-)
-from rucket.model.feature_versions import MINIO_EVENTS_VERSION, NOTIFICATIONS_VERSION
-from rucket.model.notifications import (
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.notifications import (
     MINIO_EVENT_NAMES,
     NOTIFICATION,
     NotificationConfiguration,
     StoredNotifications,
 )
+from rucket.model.errors import (
+    InvalidRequest,
+)
+from rucket.model.feature_versions import MINIO_EVENTS_VERSION, NOTIFICATIONS_VERSION
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.targets import usable_targets
 from rucket.service.s3 import buckets

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from rucket.model.algorithms.fair_shares import FairShares
 from rucket.model.errors import LogPositionLostError, OperatingError, S3Error, ServiceUnavailable
-from rucket.model.fair_shares import FairShares
 from rucket.service.context import GatewayContext
 from rucket.service.index_prefetch import read_index
 from rucket.service.overload.turns import Turns
@@ -29,7 +29,7 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rucket.model.notifications import NotificationRule
+    from rucket.model.buckets.notifications import NotificationRule
     from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry, LogReader

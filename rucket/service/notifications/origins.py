@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Coroutine
     from typing import Any
 
-    from rucket.model.notifications import EventOrigin
+    from rucket.model.buckets.notifications import EventOrigin
     from rucket.model.records import Record
     from rucket.ports.index import IndexReader
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rucket.service.bucket_replication.target_users import is_listed_owner
 
 if TYPE_CHECKING:
-    from rucket.model.notifications import NotificationTarget
+    from rucket.model.buckets.notifications import NotificationTarget
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceSettings
 

@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.algorithms.fair_shares import FairShares
 from rucket.model.errors import SlowDown
-from rucket.model.fair_shares import FairShares
 from rucket.service.overload.seat_limit import CALM, CONTENDED, FLOODED, SHEDDING, Pace, SeatLimit
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.compatibility import compatibility_documents
-from rucket.model.configurations import (
+from rucket.model.buckets.compatibility import compatibility_documents
+from rucket.model.buckets.configurations import (
     ACL,
     OBJECT_LOCK,
     OWNERSHIP,
@@ -53,7 +53,7 @@ from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from rucket.model.configurations import Tagging
+    from rucket.model.buckets.configurations import Tagging
     from rucket.model.records import BucketInfo
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot

@@ -27,10 +27,10 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
-from rucket.model.encryption import has_md5_etag, hides_content, streams_of
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError, MissingBlobError
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
+from rucket.model.objects.encryption import has_md5_etag, hides_content, streams_of
 from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part, VersionName
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import prefetch

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import ACL, POLICY
-from rucket.model.declared_items import declared_removal_message
+from rucket.model.buckets.configurations import ACL, POLICY
+from rucket.model.buckets.declared_items import declared_removal_message
 from rucket.model.errors import InvalidBucketState
 
 if TYPE_CHECKING:

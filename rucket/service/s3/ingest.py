@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 import msgspec
 
 from rucket import removal
-from rucket.model.encryption import hides_content
 from rucket.model.errors import (
     DeviceUnavailableError,
     EntityTooLarge,
@@ -33,6 +32,7 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.names import BlobId
+from rucket.model.objects.encryption import hides_content
 from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork, clean_up
 from rucket.service.s3.versions import commit_to_bucket

@@ -6,11 +6,11 @@ import math
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.configurations import LIFECYCLE, OBJECT_LOCK
-from rucket.model.dates import parse_iso8601
+from rucket.model.buckets.configurations import LIFECYCLE, OBJECT_LOCK
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.hlc import LOGICAL_MASK, physical_ms_of
-from rucket.model.replication import REPLICATION
-from rucket.model.storage_classes import ARCHIVE_CLASSES
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.lifecycle_rules import (
     due_ms,
@@ -26,7 +26,7 @@ from rucket.state.object_versions import find_version
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
-    from rucket.model.configurations import LifecycleRule
+    from rucket.model.buckets.configurations import LifecycleRule
     from rucket.model.records import ObjectMetadata
     from rucket.service.context import ServiceContext
     from rucket.service.s3.prefix_scan import Selection

@@ -12,16 +12,21 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import LIFECYCLE, StoredLifecycle, decode_configuration
-from rucket.model.dates import parse_iso8601
-from rucket.model.imported_ids import modified_ms
-from rucket.model.storage_classes import ARCHIVE_CLASSES
+from rucket.model.buckets.configurations import LIFECYCLE, StoredLifecycle, decode_configuration
+from rucket.model.encoding.dates import parse_iso8601
+from rucket.model.identifiers.imported_ids import modified_ms
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rucket.model.configurations import LifecycleAnd, LifecycleFilter, LifecycleRule, Tag
+    from rucket.model.buckets.configurations import (
+        LifecycleAnd,
+        LifecycleFilter,
+        LifecycleRule,
+        Tag,
+    )
     from rucket.model.records import BucketInfo, ObjectMetadata
 
 DAY_MS = 24 * 60 * 60 * 1000

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.checksums import ChecksumType
 from rucket.model.errors import (
     BadDigest,
     ConditionalRequestConflict,
@@ -29,10 +28,11 @@ from rucket.model.errors import (
     NoSuchUpload,
 )
 from rucket.model.hlc import HlcTimestamp
+from rucket.model.identifiers.upload_ids import tag_upload_id
+from rucket.model.identifiers.version_ids import format_version_id
 from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.objects.checksums import ChecksumType
 from rucket.model.records import Content, Extent, MultipartUpload, Part, PartSummary
-from rucket.model.upload_ids import tag_upload_id
-from rucket.model.version_ids import format_version_id
 from rucket.ports.index import Table, preload
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.service.index_prefetch import read_index

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     ACL,
     OBJECT_LOCK,
     OWNERSHIP,
@@ -30,9 +30,9 @@ from rucket.model.errors import (
     InvalidRequest,
 )
 from rucket.model.feature_versions import RELEASED_HOLDS_VERSION
-from rucket.model.imports import IMPORT, is_importing
+from rucket.model.objects.imports import IMPORT, is_importing
+from rucket.model.objects.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.model.records import REPLICA, ObjectMetadata, ReplicationStatus, Retention
-from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.policy.access_control_list import (
     AccessControlList,
     Grant,

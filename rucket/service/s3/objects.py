@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model import imported_ids
-from rucket.model.configurations import LIFECYCLE
+from rucket.model.buckets.configurations import LIFECYCLE
+from rucket.model.buckets.quotas import QUOTA
 from rucket.model.errors import (
     ConditionalRequestConflict,
     CorruptionError,
@@ -23,10 +23,10 @@ from rucket.model.errors import (
     S3Error,
 )
 from rucket.model.hlc import physical_ms_of
-from rucket.model.quotas import QUOTA
+from rucket.model.identifiers import imported_ids
+from rucket.model.identifiers.version_ids import format_version_id, version_id_of
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, VersionName
-from rucket.model.storage_classes import ARCHIVE_CLASSES
-from rucket.model.version_ids import format_version_id, version_id_of
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.reading import ByteSpan, ContentStream, Piece, open_content
 from rucket.service.s3.admission import WritePlan, readmit

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.quotas import QUOTA
+from rucket.model.buckets.quotas import QUOTA
 from rucket.service.commits import committed
 from rucket.state.quotas import object_growth, part_growth, quota_refusal
 from rucket.state.rows import find_object, find_statistics

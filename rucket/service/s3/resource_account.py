@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.policy.bucket_policy import read_policy
 from rucket.service.identity.users import derived_account_id

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.imports import IMPORT
-from rucket.model.version_ids import parse_version_id
+from rucket.model.identifiers.version_ids import parse_version_id
+from rucket.model.objects.imports import IMPORT
 from rucket.state.rows import find_bucket
 from rucket.state.version_aliases import resolve_version_id
 

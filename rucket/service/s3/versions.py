@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.errors import (
     MethodNotAllowed,
     NoSuchKey,
     NoSuchVersion,
 )
-from rucket.model.imported_ids import modified_ms
-from rucket.model.version_ids import format_version_id, version_id_of
+from rucket.model.identifiers.commit_ids import is_unreplicated_id
+from rucket.model.identifiers.imported_ids import modified_ms
+from rucket.model.identifiers.version_ids import format_version_id, version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.resource_account import resolve_owner_account

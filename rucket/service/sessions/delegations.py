@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.delegation import Delegation, Delegator
+from rucket.model.buckets.delegation import Delegation, Delegator
 from rucket.model.errors import AccessDenied
 from rucket.policy.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.authorization.decision import Access

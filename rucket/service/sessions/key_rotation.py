@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.errors import CorruptionError, OperatingError, S3Error, ServiceUnavailable
-from rucket.model.region_messages import Batch, Result, SentEntity
+from rucket.model.messages.region_messages import Batch, Result, SentEntity
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, export_entity, unwrap_key, wrap_key

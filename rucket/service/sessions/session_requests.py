@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from rucket.model.errors import MalformedPolicy, MalformedPolicyDocument, ValidationError
-from rucket.model.session_names import SESSION_NAME
+from rucket.model.identifiers.session_names import SESSION_NAME
 from rucket.policy.identity_policy import check_identity_policy
 
 POLICY_LENGTH_MAX: Final = 2048

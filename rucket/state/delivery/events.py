@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.imported_ids import IMPORTED, is_imported
-from rucket.model.notifications import FORM_UPLOAD, LIFECYCLE_EXPIRATION
+from rucket.model.buckets.notifications import FORM_UPLOAD, LIFECYCLE_EXPIRATION
+from rucket.model.identifiers.imported_ids import IMPORTED, is_imported
+from rucket.model.identifiers.version_ids import format_version_id, version_id_of
 from rucket.model.records import NULL_VERSION
-from rucket.model.version_ids import format_version_id, version_id_of
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     Attributed,
@@ -35,7 +35,7 @@ from rucket.state.expirations import marker_name
 from rucket.state.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
-    from rucket.model.notifications import EventOrigin
+    from rucket.model.buckets.notifications import EventOrigin
     from rucket.model.records import ObjectMetadata, VersionName
     from rucket.ports.log import LogEntry
     from rucket.state.commands import Command, ObjectChanges

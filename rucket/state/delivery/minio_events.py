@@ -9,9 +9,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote_plus
 
+from rucket.model.buckets.notifications import EventOrigin
 from rucket.model.hlc import physical_ms_of
-from rucket.model.notifications import EventOrigin
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.state.delivery.events import EventKind, format_event_time
 from rucket.state.object_versions import find_version
 

@@ -20,10 +20,10 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import decode_configuration
+from rucket.model.buckets.configurations import decode_configuration
+from rucket.model.buckets.notifications import NOTIFICATION, StoredNotifications
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import NOTIFICATIONS_VERSION
-from rucket.model.notifications import NOTIFICATION, StoredNotifications
 from rucket.model.records import Record, StreamPosition
 from rucket.ports.index import Table
 from rucket.state.bucket_scan import buckets_with
@@ -49,7 +49,7 @@ from rucket.state.rules.stream_rules import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.model.notifications import NotificationRule
+    from rucket.model.buckets.notifications import NotificationRule
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot, Transaction
     from rucket.ports.log import LogEntry

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rucket.model.notifications import MINIO_EVENT_NAMES
+from rucket.model.buckets.notifications import MINIO_EVENT_NAMES
 from rucket.state.commands import EventName, SetAsideEvent
 from rucket.state.delivery.events import Event, EventKind, event_of
 from rucket.state.delivery.minio_events import minio_name, with_object_details
@@ -16,7 +16,7 @@ from rucket.state.delivery.notification_streams import rules_at
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rucket.model.notifications import NotificationRule
+    from rucket.model.buckets.notifications import NotificationRule
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
 

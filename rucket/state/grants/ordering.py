@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     ACL,
     POLICY,
     PUBLIC_ACCESS_BLOCK,

@@ -9,15 +9,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.grant_order import EARLIER_ACCESS, PendingChanges
-from rucket.model.region_messages import SentAccessKey, SentEntity, SentUser
+from rucket.model.messages.region_messages import SentAccessKey, SentEntity, SentUser
 from rucket.state.grants.pending_grants import pending_grants, relayed_grants
 from rucket.state.rows import applied_position, find_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState
-    from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
 
 PAGE_SIZE: Final = 500

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.identifiers.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.model.names import BlobId
 from rucket.model.records import Conflict, ObjectMetadata
-from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.index import Table, preload
 from rucket.state.inspection.row_contents import extents_of, read_full_row
 from rucket.state.inspection.row_scan import read_rows

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.entities import Entity
 from rucket.model.errors import CorruptionError, CorruptRowError, UnknownFormatError
+from rucket.model.objects.encryption import decode_encryption_record, stream_size_bytes, streams_of
 from rucket.model.records import (
     NULL_VERSION,
     AccessKey,

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table

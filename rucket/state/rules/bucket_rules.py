@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import ACL, OBJECT_LOCK, OWNERSHIP
+from rucket.model.buckets.configurations import ACL, OBJECT_LOCK, OWNERSHIP
+from rucket.model.buckets.quotas import QUOTA
 from rucket.model.errors import BucketAlreadyExists, BucketNotEmpty, InvalidBucketState
-from rucket.model.imports import IMPORT
-from rucket.model.quotas import QUOTA
+from rucket.model.objects.imports import IMPORT
 from rucket.model.records import BucketInfo, BucketStatistics
 from rucket.ports.index import Table
 from rucket.state.import_access import sync_import_flag

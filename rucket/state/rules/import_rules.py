@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from rucket.model.errors import InvalidBucketState, NoSuchUpload, PreconditionFailed
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.hlc import physical_ms_of
-from rucket.model.imported_ids import IMPORTED
-from rucket.model.imports import ADDITIONS, IMPORT, ImportState, import_of
+from rucket.model.identifiers.imported_ids import IMPORTED
+from rucket.model.identifiers.version_ids import version_id_of
+from rucket.model.objects.imports import ADDITIONS, IMPORT, ImportState, import_of
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.model.version_ids import version_id_of
 from rucket.state.causality import is_newer, with_change_timestamps
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbortMultipartUpload, ChangeObject, PutBucketConfiguration

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.buckets.replication import REPLICATION
 from rucket.model.errors import (
     MethodNotAllowed,
     NoSuchBucket,
@@ -21,9 +22,8 @@ from rucket.model.errors import (
 )
 from rucket.model.feature_versions import RELEASED_HOLDS_VERSION, TAG_TIMES_VERSION
 from rucket.model.hlc import physical_ms_of
-from rucket.model.imported_ids import modified_ms
+from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
-from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
 from rucket.state.archives import request_restoration, restoration_at
 from rucket.state.authorization_epoch import STALE_AUTHORIZATION, authorization_epoch

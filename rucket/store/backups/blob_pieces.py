@@ -18,7 +18,7 @@ import re
 import struct
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.model.names import BlobId

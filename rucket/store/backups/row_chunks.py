@@ -15,7 +15,7 @@ import hashlib
 import zlib
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.ports.index import Table
 from rucket.state.authorization_epoch import PENDING_GRANT_PREFIX

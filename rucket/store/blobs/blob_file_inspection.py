@@ -6,7 +6,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.store.blobs.blob_file_format import (
     CHECKSUM_SIZE_BYTES,

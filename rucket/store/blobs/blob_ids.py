@@ -16,7 +16,7 @@
 An ID never changes. The location in the ID is only a hint, which lets most reads skip the map
 lookup. A blob that has moved is found through a relocation map or on another device.
 
-`rucket.model.slot_ids` explains the slots.
+`rucket.model.identifiers.slot_ids` explains the slots.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.identifiers.slot_ids import COUNT_BITS, COUNT_MASK, SLOT_COUNT_MAX
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.model.slot_ids import COUNT_BITS, COUNT_MASK, SLOT_COUNT_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

@@ -42,8 +42,8 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.feature_versions import MIRRORS_VERSION
-from rucket.model.node_space import advertised_bytes
-from rucket.model.slot_ids import blob_of, slot_count_of, slot_ids, slot_of
+from rucket.model.identifiers.slot_ids import blob_of, slot_count_of, slot_ids, slot_of
+from rucket.model.messages.node_space import advertised_bytes
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead, DiskCounts
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of, packed_runs

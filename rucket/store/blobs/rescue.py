@@ -24,8 +24,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket import removal
 from rucket.model.errors import CorruptionError, DeviceError, FilePermissionError, NoFreeDiskError
+from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
-from rucket.model.slot_ids import blob_of
 from rucket.store.blobs.blob_ids import BlobKind
 from rucket.store.blobs.draining import CHUNK_SIZE_BYTES, copy_blob
 from rucket.store.blobs.passes import BYTES_PER_STEP

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from rucket.model.slot_ids import blob_of, slot_count_of, slot_ids, slot_of
+from rucket.model.identifiers.slot_ids import blob_of, slot_count_of, slot_ids, slot_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

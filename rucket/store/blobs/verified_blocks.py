@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 
 if TYPE_CHECKING:

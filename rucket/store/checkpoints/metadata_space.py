@@ -19,9 +19,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rucket.model import layout
-from rucket.model.checkpoint_plan import CheckpointPlan
 from rucket.model.errors import DeviceError
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.jobs.checkpoint_plan import CheckpointPlan
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.small_documents import list_directory_or_empty
 from rucket.store.space_budget import Purpose, SpaceBudget

@@ -6,7 +6,7 @@ import struct
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -12,7 +12,7 @@ import struct
 from contextlib import suppress
 from typing import Final
 
-from rucket.model.crc32c import continue_crc32c, crc32c
+from rucket.model.encoding.crc32c import continue_crc32c, crc32c
 from rucket.model.errors import CorruptRowError
 from rucket.ports.index import Row, Table
 

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 
 from starlette.routing import Route
 
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.hlc import physical_ms_of
-from rucket.model.imports import is_importing
 from rucket.model.names import BUCKET_ARN_PREFIX
+from rucket.model.objects.imports import is_importing
+from rucket.model.objects.storage_classes import CLASSES_BY_COLDNESS, STORAGE_CLASSES
 from rucket.model.records import BucketStatistics
-from rucket.model.storage_classes import CLASSES_BY_COLDNESS, STORAGE_CLASSES
 from rucket.service.admin.name_search import search_buckets, search_iam_users
 from rucket.service.admin.quotas import quota_view
 from rucket.service.authorization.acl_modes import acl_mode, applies_public_acls, is_public

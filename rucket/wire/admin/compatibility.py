@@ -1,4 +1,4 @@
-"""The admin API for a bucket's MinIO behaviors (`rucket.model.compatibility`)."""
+"""The admin API for a bucket's MinIO behaviors (`rucket.model.buckets.compatibility`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 from starlette.routing import Route
 
-from rucket.model.compatibility import compatibility_of
+from rucket.model.buckets.compatibility import compatibility_of
 from rucket.service.admin.bucket_administration import set_compatibility
 from rucket.service.s3.buckets import existing_bucket
 from rucket.wire.admin.documents import decode_document, json_response

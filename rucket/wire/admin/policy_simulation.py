@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import InvalidArgument, NoSuchUser
 from rucket.policy.actions import ACTIONS, ACTIONS_WITHOUT_VERSION, OBJECT_ACTIONS
 from rucket.policy.bucket_policy import check_policy

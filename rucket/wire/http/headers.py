@@ -10,13 +10,13 @@ from __future__ import annotations
 import binascii
 from typing import TYPE_CHECKING
 
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import (
     InvalidArgument,
     InvalidDigest,
     InvalidRedirectLocation,
     InvalidRequest,
 )
-from rucket.model.header_values import is_header_value
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

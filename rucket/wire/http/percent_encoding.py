@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rucket.model.encoding.percent_escapes import MALFORMED_ESCAPE, unescape
 from rucket.model.errors import InvalidURI
-from rucket.model.percent_escapes import MALFORMED_ESCAPE, unescape
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -19,8 +19,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, InvalidRequest
-from rucket.model.header_values import is_header_value
 from rucket.wire.http.percent_encoding import decoded_parameters
 
 if TYPE_CHECKING:

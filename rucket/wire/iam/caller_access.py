@@ -12,8 +12,8 @@ from urllib.parse import quote, unquote
 from msgspec.structs import replace
 
 from rucket.model.errors import AccessDenied, ValidationError
-from rucket.model.imports import is_importing
 from rucket.model.names import BUCKET_ARN_PREFIX
+from rucket.model.objects.imports import is_importing
 from rucket.policy.actions import ACTIONS, is_admin_action
 from rucket.policy.policy_conditions import lookup
 from rucket.service.admin.name_search import search_buckets

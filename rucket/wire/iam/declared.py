@@ -11,7 +11,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.declared_items import DeclaredGrants, DeclaredItems, declared_removal_message
+from rucket.model.buckets.declared_items import (
+    DeclaredGrants,
+    DeclaredItems,
+    declared_removal_message,
+)
 from rucket.model.errors import InvalidInput
 from rucket.service.authorization.admin_actions import is_in_root_account
 from rucket.service.identity.identities import granted_by, suspended_policies

@@ -1,4 +1,4 @@
-"""Serves the blob link (`rucket.model.link_messages`) and bulk connections.
+"""Serves the blob link (`rucket.model.messages.link_messages`) and bulk connections.
 
 `rucket.net.cluster.link_client` is the client.
 
@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.model.bulk_handshake import BULK_PATH, decode_offer
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import OperatingError
-from rucket.model.link_frames import FrameReader, FrameWriter, Lane
-from rucket.model.link_messages import (
+from rucket.model.messages.bulk_handshake import BULK_PATH, decode_offer
+from rucket.model.messages.link_frames import FrameReader, FrameWriter, Lane
+from rucket.model.messages.link_messages import (
     CALL_COST_BYTES,
     FROM_CLIENT,
     LINK_PATH,
@@ -38,8 +38,8 @@ from rucket.model.link_messages import (
     encode_header,
     lane_of_read,
 )
+from rucket.model.messages.replica_messages import MalformedMessageError, decode_batch
 from rucket.model.names import BlobId
-from rucket.model.replica_messages import MalformedMessageError, decode_batch
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.duplex import UPGRADE, UPGRADE_TO_BULK, BulkHandler, ServingHandler
 from rucket.ports.spans import NO_SPAN
@@ -49,7 +49,7 @@ from rucket.wire.internode.replica_server import BLOB_SIZE_BYTES_MAX
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
 
-    from rucket.model.link_messages import ClientMessage, ServerMessage
+    from rucket.model.messages.link_messages import ClientMessage, ServerMessage
     from rucket.ports.asgi import Application, Message, Receive, Scope, Send
     from rucket.ports.blob_streams import FragmentSource, StoredBytes
     from rucket.ports.blobs import BlobReader, BlobWriter

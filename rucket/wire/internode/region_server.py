@@ -1,10 +1,10 @@
 """The HTTP service that receives changes from other regions.
 
-`rucket.model.region_messages` defines the messages, `rucket.net.region_client` is the client, and
-`rucket.service.geo` applies the changes. Every caller has already authenticated with a certificate
-issued for this deployment, which names the caller's region. `RegionsApp` admits that region
-(`rucket.service.geo.admission`) before it reads a body or runs a route, so no route checks the
-sender itself.
+`rucket.model.messages.region_messages` defines the messages, `rucket.net.region_client` is the
+client, and `rucket.service.geo` applies the changes. Every caller has already authenticated with a
+certificate issued for this deployment, which names the caller's region. `RegionsApp` admits that
+region (`rucket.service.geo.admission`) before it reads a body or runs a route, so no route checks
+the sender itself.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote
 
-from rucket.model.comparison_messages import CompareRequest
 from rucket.model.errors import (
     CommitUnknownError,
     CorruptionError,
@@ -24,8 +23,9 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.model.key_messages import ConditionalWrite, KeyRequest
-from rucket.model.region_messages import (
+from rucket.model.messages.comparison_messages import CompareRequest
+from rucket.model.messages.key_messages import ConditionalWrite, KeyRequest
+from rucket.model.messages.region_messages import (
     FORWARDED_BUCKET_PARAMETER,
     FORWARDED_HEADER,
     FORWARDED_SCHEME_HEADER,

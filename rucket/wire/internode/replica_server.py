@@ -1,7 +1,7 @@
 """The HTTP service through which cluster nodes store and read each other's blob replicas.
 
-`rucket.model.replica_messages` and `rucket.model.group_messages` define the messages, and
-`rucket.net.cluster.replica_client` is the client.
+`rucket.model.messages.replica_messages` and `rucket.model.messages.group_messages` define the
+messages, and `rucket.net.cluster.replica_client` is the client.
 
 ::
 
@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from rucket import removal
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import (
     CorruptionError,
     LogPositionLostError,
@@ -30,7 +30,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.model.group_messages import (
+from rucket.model.messages.group_messages import (
     BULK_READ_SIZE_BYTES_MAX,
     DIGESTS_SIZE_BYTES_MAX,
     confirmation_of,
@@ -38,13 +38,12 @@ from rucket.model.group_messages import (
     encode_bulk_read,
     encode_confirmations,
 )
-from rucket.model.holding_messages import (
+from rucket.model.messages.holding_messages import (
     PACKED_IDS_PER_REQUEST_MAX,
     decode_packed_ids,
     encode_held,
 )
-from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.model.replica_messages import (
+from rucket.model.messages.replica_messages import (
     BACKLOG,
     BATCH_SIZE_BYTES_MAX,
     CRC,
@@ -61,6 +60,7 @@ from rucket.model.replica_messages import (
     decode_ids,
     encode_sizes,
 )
+from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.cluster import NodeReport
 from rucket.ports.replicas import BlobHead, DiskUsage

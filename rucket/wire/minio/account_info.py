@@ -6,12 +6,12 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import OBJECT_LOCK, TAGGING, find_configuration
+from rucket.model.buckets.configurations import OBJECT_LOCK, TAGGING, find_configuration
+from rucket.model.buckets.quotas import QUOTA, BucketQuota
+from rucket.model.buckets.replication import REPLICATION
 from rucket.model.errors import InvalidArgument, OperationNotImplemented
 from rucket.model.hlc import physical_ms_of
-from rucket.model.quotas import QUOTA, BucketQuota
 from rucket.model.records import BucketStatistics
-from rucket.model.replication import REPLICATION
 from rucket.service.authorization.visible_buckets import has_own_access, is_visible
 from rucket.service.s3.buckets import list_buckets
 from rucket.state.object_versions import VERSIONING_ENABLED

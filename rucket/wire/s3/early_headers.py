@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import LIFECYCLE
+from rucket.model.buckets.configurations import LIFECYCLE
 from rucket.model.errors import OperatingError, S3Error
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.multipart import pending_upload

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from typing_extensions import override
 
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, OperationNotImplemented, S3Error
-from rucket.model.header_values import is_header_value
 from rucket.model.names import check_object_key
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX

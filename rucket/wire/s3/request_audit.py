@@ -13,8 +13,8 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl, unquote_to_bytes
 
+from rucket.model.encoding.json_lines import encode_line
 from rucket.model.errors import InvalidAccessKeyId, S3Error, SignatureDoesNotMatch
-from rucket.model.json_lines import encode_line
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.audit.timestamps import audit_time
 from rucket.service.authorization.decision import KEYS_PER_RECORD_MAX, DecisionTrail

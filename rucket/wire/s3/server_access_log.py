@@ -19,7 +19,7 @@ import re
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import LOGGING
+from rucket.model.buckets.configurations import LOGGING
 from rucket.model.errors import S3Error
 from rucket.observe.redaction import redact_target
 from rucket.state.rows import find_bucket

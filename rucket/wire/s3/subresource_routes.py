@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rucket.model import configurations as kinds
 from rucket.model import errors
-from rucket.model.replication import REPLICATION
+from rucket.model.buckets import configurations as kinds
+from rucket.model.buckets.replication import REPLICATION
 from rucket.wire.s3.operations.bucket_configurations import (
     BucketDocument,
     FixedDocument,

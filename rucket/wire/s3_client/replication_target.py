@@ -18,9 +18,8 @@ from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlencode
 
-from rucket.model.configurations import Tag, Tagging, TagSet
-from rucket.model.dates import parse_iso8601
-from rucket.model.encryption import SSE_S3, decode_encryption_record, has_md5_etag
+from rucket.model.buckets.configurations import Tag, Tagging, TagSet
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import (
     AccessDenied,
     CorruptionError,
@@ -29,6 +28,7 @@ from rucket.model.errors import (
     S3Error,
 )
 from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.objects.encryption import SSE_S3, decode_encryption_record, has_md5_etag
 from rucket.model.records import PartSummary, Retention
 from rucket.ports.tasks import for_each_concurrently
 from rucket.ports.transfer_window import TransferWindow
@@ -57,8 +57,8 @@ from rucket.wire.xml.reader import parse_document
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
+    from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import Checksum, Content, ObjectMetadata
-    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.disk import Buffer
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.percent_escapes import unescape
+from rucket.model.encoding.percent_escapes import unescape
 from rucket.wire.http.percent_encoding import uri_encode
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """A generic XML reader and writer for bucket configurations.
 
-The types in `rucket.model.configurations` mirror the XML structure, so the same code handles all of
-them.
+The types in `rucket.model.buckets.configurations` mirror the XML structure, so the same code
+handles all of them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
-from rucket.model.configurations import Configuration
+from rucket.model.buckets.configurations import Configuration
 from rucket.model.errors import MalformedXML, OperationNotImplemented
 from rucket.wire.xml.escaping import escape
 from rucket.wire.xml.reader import Element, parse_document

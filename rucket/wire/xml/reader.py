@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from typing import NoReturn
 from xml.parsers import expat
 
-from rucket.model.checksums import ChecksumAlgorithm
 from rucket.model.errors import MalformedXML, MaxMessageLengthExceeded, OperationNotImplemented
+from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.timestamps import parse_http_date
 

@@ -11,12 +11,12 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from rucket.model import imported_ids
 from rucket.model.errors import S3Error
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
-from rucket.model.imported_ids import IMPORTED_ID_BYTES_MIN, listed_modified_ms
+from rucket.model.identifiers import imported_ids
+from rucket.model.identifiers.imported_ids import IMPORTED_ID_BYTES_MIN, listed_modified_ms
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.model.version_ids import version_id_of
 from rucket.wire.http.percent_encoding import is_unreserved, uri_encode, uri_encode_keys
 from rucket.wire.http.timestamps import format_exact_iso8601, format_iso8601, format_iso8601_second
 from rucket.wire.xml.escaping import escape, escape_lossy, prefix_element

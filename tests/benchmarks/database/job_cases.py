@@ -17,8 +17,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.jobs.history import expire_history
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.reference_audit import ReferenceAudit
-from rucket.model.compatibility import COMPATIBILITY, BucketCompatibility
-from rucket.model.configurations import (
+from rucket.model.buckets.compatibility import COMPATIBILITY, BucketCompatibility
+from rucket.model.buckets.configurations import (
     LIFECYCLE,
     AbortIncompleteMultipartUpload,
     LifecycleConfiguration,

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
-from rucket.model.imports import CHANGES_MAX
+from rucket.model.objects.imports import CHANGES_MAX
 from rucket.model.records import Content, Extent, ObjectMetadata, Part
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import new_commit_id

@@ -19,7 +19,7 @@ from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.reencoding import ReencodeJob
-from rucket.model.group_messages import (
+from rucket.model.messages.group_messages import (
     BULK_READ_SIZE_BYTES_MAX,
     confirmation_of,
     decode_bulk_read,
@@ -38,7 +38,7 @@ from tests.unit.fakes import FakeClock
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.model.group_messages import BulkRead, GroupDigest
+    from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from tests.benchmarks.growth.server import Server
 

@@ -15,7 +15,7 @@ from rucket.jobs.garbage import GarbageCollector, remove_orphans
 from rucket.jobs.garbage_age import measure_garbage
 from rucket.jobs.key_rotation import KeyRotation
 from rucket.jobs.lifecycle import LifecyclePass
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     LIFECYCLE,
     LifecycleConfiguration,
     LifecycleExpiration,

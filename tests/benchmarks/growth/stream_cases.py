@@ -20,33 +20,33 @@ from rucket.jobs.history import expire_history
 from rucket.jobs.log_follower import FollowerPorts, LogFollower
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
 from rucket.jobs.regions.replication import RegionStream, StreamPorts
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     LOGGING,
     POLICY,
     BucketLoggingStatus,
     LoggingEnabled,
     encode_configuration,
 )
-from rucket.model.notifications import (
+from rucket.model.buckets.notifications import (
     NOTIFICATION,
     NotificationConfiguration,
     NotificationRule,
     NotificationTarget,
     StoredNotifications,
 )
-from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.model.region_messages import (
+from rucket.model.buckets.replication import (
+    ReplicationConfiguration,
+    ReplicationDestination,
+    ReplicationRule,
+)
+from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
     BatchResponse,
     RegionHandshake,
     Result,
     SentVersion,
 )
-from rucket.model.replication import (
-    ReplicationConfiguration,
-    ReplicationDestination,
-    ReplicationRule,
-)
+from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.net.notifications.messages import encode_message
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.bucket_replication.configuring import put_rules
@@ -67,8 +67,8 @@ from tests.unit.jobs.refetching_regions import regions_with_bucket
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import StreamPosition
-    from rucket.model.region_messages import Batch
     from tests.benchmarks.growth.server import Server
 
 _LINES_PER_FILE = 50

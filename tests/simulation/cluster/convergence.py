@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.members import holders_of
 from rucket.cluster.placement import Rule
+from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.model.records import NodeState
-from rucket.model.slot_ids import slot_count_of
 from rucket.ports.index import Table
 from rucket.store.blobs.blob_ids import coding_of
 from tests.simulation.cluster.safety import needed_to_read

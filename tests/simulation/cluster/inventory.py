@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, Profile, coder_for
 from rucket.model.errors import CorruptionError, UnknownFormatError
+from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.names import BlobId
-from rucket.model.slot_ids import blob_of
 from rucket.store.blobs.blob_ids import coding_of, packed_id_prefix
 from rucket.store.blobs.file_blobs import FileBlobReader
 from rucket.store.blobs.mirrors.mirror_format import ABANDONED

@@ -18,7 +18,7 @@ from rucket.cluster.fragments import open_fragments
 from rucket.cluster.log import catch_up, raft_log_storage
 from rucket.daemon.membership import disk_reporter, index_freshness
 from rucket.jobs import compaction, garbage, governor, missed_deletions, reencoding, repair
-from rucket.model import work_queue
+from rucket.model.algorithms import work_queue
 from rucket.service.s3 import ingest
 from rucket.store.blobs import passes
 from rucket.wire.sigv4 import header_auth

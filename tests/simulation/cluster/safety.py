@@ -27,9 +27,9 @@ from rucket.cluster.placement import (
     agreed_policy,
     placement_nodes,
 )
+from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
-from rucket.model.slot_ids import slot_count_of
 from rucket.ports.index import Table
 from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes

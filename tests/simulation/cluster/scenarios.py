@@ -15,8 +15,8 @@ import msgspec
 
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
+from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.model.records import PlacementChoice
-from rucket.model.slot_ids import slot_count_of
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
 from rucket.store.blobs.blob_ids import coding_of

@@ -20,9 +20,9 @@ from rucket.model.errors import (
     LogPositionLostError,
     OperatingError,
 )
-from rucket.model.group_messages import confirmation_of, decode_bulk_read, encode_bulk_read
-from rucket.model.node_space import AMPLE_BYTES
-from rucket.model.replica_messages import HEAD_SIZE_BYTES, decode_batch
+from rucket.model.messages.group_messages import confirmation_of, decode_bulk_read, encode_bulk_read
+from rucket.model.messages.node_space import AMPLE_BYTES
+from rucket.model.messages.replica_messages import HEAD_SIZE_BYTES, decode_batch
 from rucket.ports.replicas import BlobHead, DiskUsage, never_skip
 from tests.simulator.errors import ProcessKilled, SimulationError
 from tests.simulator.links import InlineLink, ScheduledLink
@@ -30,7 +30,7 @@ from tests.simulator.links import InlineLink, ScheduledLink
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.group_messages import BulkRead, GroupDigest
+    from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.log import LogEntry

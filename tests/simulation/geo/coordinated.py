@@ -12,8 +12,13 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.key_messages import WriteDecision
-from rucket.model.region_messages import FORWARDED_HEADER, PATH, decode_message, encode_message
+from rucket.model.messages.key_messages import WriteDecision
+from rucket.model.messages.region_messages import (
+    FORWARDED_HEADER,
+    PATH,
+    decode_message,
+    encode_message,
+)
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import HostNames
 from rucket.service.geo.coordination import RegionCoordinator
@@ -39,7 +44,7 @@ from tests.simulator.trace import Trace
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Mapping
 
-    from rucket.model.key_messages import ConditionalWrite
+    from rucket.model.messages.key_messages import ConditionalWrite
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.ports.index import IndexReader
     from rucket.ports.regions import ForwardedRequest

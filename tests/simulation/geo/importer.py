@@ -8,7 +8,7 @@ import json
 
 from msgspec.structs import replace
 
-from rucket.model.imports import ADDITIONS, RemoveVersion, UpdateVersion
+from rucket.model.objects.imports import ADDITIONS, RemoveVersion, UpdateVersion
 from rucket.ports.index import Table
 from rucket.ports.transport import ConnectionLostError
 from tests.simulation.geo.writers import new_client

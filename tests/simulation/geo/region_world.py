@@ -7,8 +7,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.commit_ids import rank_of
-from rucket.model.region_messages import FORWARDED_HEADER
+from rucket.model.identifiers.commit_ids import rank_of
+from rucket.model.messages.region_messages import FORWARDED_HEADER
 from rucket.observe.replication_metrics import RegionMetrics
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import ConfiguredUser

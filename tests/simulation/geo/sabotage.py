@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from rucket.jobs import history
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.replication import RegionStream
-from rucket.model.region_messages import BatchResponse, Result
+from rucket.model.messages.region_messages import BatchResponse, Result
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.watermarks import replicated_from_region
 from rucket.service.identity import user_administration
@@ -25,8 +25,8 @@ from tests.simulation.geo.witness import PositionAheadError
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import StreamPosition
-    from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from tests.simulator.errors import SimulationError
 

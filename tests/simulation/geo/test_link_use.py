@@ -4,7 +4,7 @@ import pytest
 
 from rucket.jobs.regions import window as region_window
 from rucket.model.errors import RegionUnreachableError
-from rucket.model.region_messages import PATH
+from rucket.model.messages.region_messages import PATH
 from tests.simulation.geo.run import small_limits
 from tests.simulation.geo.scenario import run_scenario
 from tests.simulation.geo.ways import Ways
@@ -48,7 +48,7 @@ def link(monkeypatch):
 
     monkeypatch.setattr(Ways, "request", request)
     monkeypatch.setattr("tests.simulation.geo.ways._DELAYS_S", (0.001,))
-    monkeypatch.setattr("rucket.model.region_messages.COMPRESSION_RATIO_MAX", 0)
+    monkeypatch.setattr("rucket.model.messages.region_messages.COMPRESSION_RATIO_MAX", 0)
     with small_limits(0), pytest.MonkeyPatch.context() as patch:
         patch.setattr("rucket.jobs.regions.queue.CHANGE_COUNT_MAX", 4000)
         patch.setattr("rucket.jobs.regions.replication._READ_SIZE_BYTES_MAX", 10**6)

@@ -7,7 +7,7 @@ import pytest
 from msgspec import structs
 
 from rucket.jobs.regions import window as region_window
-from rucket.model.key_messages import ObjectRef
+from rucket.model.messages.key_messages import ObjectRef
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo import renames, sending
 from rucket.service.geo.coordination import coordinator_of

@@ -16,10 +16,10 @@ from dataclasses import replace
 from inspect import iscoroutinefunction
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.comparison_messages import CompareReply, CompareRequest
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.model.key_messages import KeyReply, KeyRequest
-from rucket.model.region_messages import (
+from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
+from rucket.model.messages.key_messages import KeyReply, KeyRequest
+from rucket.model.messages.region_messages import (
     PATH,
     Batch,
     BatchResponse,

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 
 from rucket.model.hlc import physical_ms_of
-from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
+from rucket.model.identifiers.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.index import Table
 from rucket.state.rows import (
     BUCKET,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 
-from rucket.model.imports import RemoveVersion, UpdateVersion
+from rucket.model.objects.imports import RemoveVersion, UpdateVersion
 from rucket.model.records import Retention
 from tests.simulation.product.lock_model import (
     COMPLIANCE,

@@ -12,7 +12,7 @@ from rucket.jobs import key_rotation, lifecycle_holds
 from rucket.jobs.garbage import GarbageCollector
 from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.runner import StepResult
-from rucket.model.region_messages import SentVersion
+from rucket.model.messages.region_messages import SentVersion
 from rucket.service.admin import master_keys
 from rucket.service.geo import key_histories, old_state, outgoing, send_order, sending
 from rucket.service.geo.catch_up import CatchUp, Confirmation

@@ -10,7 +10,7 @@ from itertools import count
 from types import SimpleNamespace
 
 from rucket.jobs.runner import SWITCHES_POLL_S
-from rucket.model.region_messages import Batch, SentRemoval, decode_message
+from rucket.model.messages.region_messages import Batch, SentRemoval, decode_message
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id

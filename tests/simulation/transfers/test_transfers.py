@@ -14,7 +14,7 @@ from rucket.cluster.fragments import open_fragments
 from rucket.cluster.fragments.gathering import HEDGE_AFTER_S, Gathering
 from rucket.cluster.fragments.hedge_delay import HEDGE_AFTER_S_MAX
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
-from rucket.model.link_messages import CALL_COST_BYTES
+from rucket.model.messages.link_messages import CALL_COST_BYTES
 from rucket.net.cluster import link_client
 from rucket.ports.blob_streams import BlobRange
 from rucket.ports.tasks import for_each_concurrently

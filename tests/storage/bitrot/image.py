@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
+from rucket.model.jobs.scrub_cursor import ScrubCursor
 from rucket.model.records import (
     AccessKey,
     Content,
@@ -24,7 +25,6 @@ from rucket.model.records import (
     Part,
     User,
 )
-from rucket.model.scrub_cursor import ScrubCursor
 from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock

@@ -14,7 +14,7 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.row_scrubbing import scrub_rows
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.state.inspection.row_contents import decode_row
 from rucket.store.blobs.file_blobs import FileBlobs

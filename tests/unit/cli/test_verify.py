@@ -11,7 +11,7 @@ import pytest
 
 from rucket.datadir.access import prepare_data_directory
 from rucket.devices.node_devices import open_device
-from rucket.model.slot_ids import slot_ids
+from rucket.model.identifiers.slot_ids import slot_ids
 from rucket.store.blobs.blob_ids import new_coded_blob_id
 from tests.storage.bitrot.image import SECRET, Image, flipped, make_image
 from tests.unit.fakes import FakeRandom

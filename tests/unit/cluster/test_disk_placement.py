@@ -16,8 +16,8 @@ from rucket.cluster.placement import (
     shape,
 )
 from rucket.daemon.membership.cluster_nodes import wants_disks
+from rucket.model.identifiers.slot_ids import SLOT_COUNT_MAX, blob_of, slot_ids, slot_of
 from rucket.model.records import AgreedPlacement, ClusterNode, PlacementChoice
-from rucket.model.slot_ids import SLOT_COUNT_MAX, blob_of, slot_ids, slot_of
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs import blob_ids
 

@@ -10,8 +10,8 @@ from rucket.cluster.capacity import usable_space
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import ClusterMap, Policy, shape
 from rucket.cluster.tolerance import Margin, NodeCondition, new_layouts, tolerance
+from rucket.model.identifiers.slot_ids import StripeLayout
 from rucket.model.records import ClusterNode
-from rucket.model.slot_ids import StripeLayout
 
 PREFERRED = Profile(8, 4)
 WHOLE = NodeCondition()

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.config.sources import load_settings
-from rucket.model.bind_address import parse_peer_address
+from rucket.model.encoding.bind_address import parse_peer_address
 from rucket.model.errors import ConfigurationError
 
 SECRET = "s" * 32

@@ -12,7 +12,7 @@ import pytest
 
 from rucket.config.sources import load_settings
 from rucket.daemon.start_checks import check_start
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import OperatingError
 from tests.support.forked_rucket import run_rucket
 from tests.support.server import free_port_pair, rucket_command

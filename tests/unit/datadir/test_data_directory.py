@@ -13,7 +13,7 @@ from rucket.datadir.data_directory import (
     NodeIdentity,
 )
 from rucket.disk.os_disk import OsDisk
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import (
     CorruptionError,
     DataDirectoryError,

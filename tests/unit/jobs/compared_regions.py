@@ -10,10 +10,10 @@ import msgspec
 
 from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.regions.comparison_pass import ComparisonPorts
-from rucket.model.comparison_messages import CompareReply, CompareRequest
 from rucket.model.errors import RegionUnreachableError
+from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
+from rucket.model.messages.region_messages import RegionHandshake, decode_message, encode_message
 from rucket.model.records import Content, StreamPosition
-from rucket.model.region_messages import RegionHandshake, decode_message, encode_message
 from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison

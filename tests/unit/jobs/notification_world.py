@@ -11,8 +11,8 @@ from rucket.jobs.log_follower import FollowerPorts
 from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
 from rucket.jobs.notification_retries import NotificationRetries
+from rucket.model.buckets.notifications import NotificationTarget
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
-from rucket.model.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
 from rucket.net.notifications.minio_messages import encode_minio_message
 from rucket.ports.log import LogEntry

@@ -13,8 +13,7 @@ from rucket.model.errors import (
     OperatingError,
     RegionRejectedError,
 )
-from rucket.model.records import Content, Extent
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
     BatchResponse,
     RegionHandshake,
@@ -22,6 +21,7 @@ from rucket.model.region_messages import (
     SentVersion,
     UploadState,
 )
+from rucket.model.records import Content, Extent
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.arrival import arrival_status
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingChanges

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.jobs.blob_scrubbing import HeldBlobs
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, ObjectMetadata
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.state.commands import DeleteObject, PutObject
 from tests.unit.service.world import World
 

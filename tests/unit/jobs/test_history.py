@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from rucket.jobs.history import expire_history
-from rucket.model.comparison_messages import PassReport
-from rucket.model.holds import Holds
+from rucket.model.jobs.holds import Holds
+from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, PairState, commit_notes, pair_note

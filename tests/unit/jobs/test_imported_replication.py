@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from rucket.model.imported_ids import imported_id
-from rucket.model.imports import ImportControl, import_of
+from rucket.model.buckets.replication import DestinationBucket
+from rucket.model.identifiers.imported_ids import imported_id
+from rucket.model.objects.imports import ImportControl, import_of
 from rucket.model.records import Content
-from rucket.model.replication import DestinationBucket
 from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.imports.control import control_import
 from rucket.service.imports.passes import ImportPass

@@ -9,8 +9,8 @@ import pytest
 
 from rucket.jobs import key_rotation
 from rucket.jobs.key_rotation import KeyRotation
-from rucket.model.encryption import decode_encryption_record
 from rucket.model.errors import CommitUnknownError
+from rucket.model.objects.encryption import decode_encryption_record
 from rucket.model.records import ObjectMetadata
 from rucket.ports.index import Table
 from rucket.service.encryption.object_encryption import ObjectEncryption

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.jobs.lifecycle import ACTIONS_IN_FLIGHT_MAX, LifecyclePass
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     LIFECYCLE,
     AbortIncompleteMultipartUpload,
     LifecycleAnd,

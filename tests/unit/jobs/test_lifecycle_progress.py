@@ -6,9 +6,9 @@ import pytest
 
 from rucket.jobs import lifecycle
 from rucket.jobs.lifecycle import LifecyclePass
-from rucket.model import configurations as c
+from rucket.model.buckets import configurations as c
 from rucket.model.errors import CorruptionError
-from rucket.model.holds import HeldError, HoldReason
+from rucket.model.jobs.holds import HeldError, HoldReason
 from rucket.model.records import Content
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.state import commands

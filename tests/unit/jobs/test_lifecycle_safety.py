@@ -8,9 +8,8 @@ import pytest
 from rucket.jobs import lifecycle as lifecycle_job
 from rucket.jobs import lifecycle_actions
 from rucket.jobs.lifecycle import LifecyclePass
-from rucket.model import configurations as c
-from rucket.model import replication
-from rucket.model.comparison_messages import CompareReply, Gap, PassReport, Verdicts
+from rucket.model.buckets import configurations as c
+from rucket.model.buckets import replication
 from rucket.model.errors import (
     CommitUnknownError,
     CorruptionError,
@@ -19,9 +18,10 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.feature_versions import HOLDS_VERSION
-from rucket.model.key_messages import KeyReply, KeyRequest
-from rucket.model.records import Content, MultipartUpload, StreamPosition
-from rucket.model.region_messages import (
+from rucket.model.identifiers.version_ids import version_id_of
+from rucket.model.messages.comparison_messages import CompareReply, Gap, PassReport, Verdicts
+from rucket.model.messages.key_messages import KeyReply, KeyRequest
+from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
     Batch,
     BatchResponse,
@@ -29,7 +29,7 @@ from rucket.model.region_messages import (
     decode_message,
     encode_message,
 )
-from rucket.model.version_ids import version_id_of
+from rucket.model.records import Content, MultipartUpload, StreamPosition
 from rucket.ports.cluster import ClusterView
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import stream_name

@@ -11,9 +11,9 @@ import pytest
 
 from rucket.jobs import key_rotation
 from rucket.jobs.master_key_watch import MasterKeyWatch
-from rucket.model.comparison_messages import PassReport
-from rucket.model.encryption import decode_encryption_record
 from rucket.model.errors import CommitUnknownError, CorruptionError, ServiceUnavailable
+from rucket.model.messages.comparison_messages import PassReport
+from rucket.model.objects.encryption import decode_encryption_record
 from rucket.model.records import NULL_VERSION, Content, MultipartUpload, NodeState, ObjectMetadata
 from rucket.observe.job_metrics import RotationMetrics
 from rucket.observe.master_key_metrics import MasterKeyMetrics

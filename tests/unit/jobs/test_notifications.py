@@ -11,8 +11,8 @@ from msgspec.structs import replace as replace_struct
 
 from rucket.jobs import notification_cleanup
 from rucket.jobs.lifecycle import LifecyclePass
+from rucket.model.buckets.notifications import EVENT_NAMES, NOTIFICATION
 from rucket.model.errors import DeliveryFailedError
-from rucket.model.notifications import EVENT_NAMES, NOTIFICATION
 from rucket.model.records import Content
 from rucket.ports.index import Table
 from rucket.service.s3.buckets import put_configuration

@@ -12,8 +12,8 @@ from rucket import jobs
 from rucket.jobs.history import expire_history
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.regions import comparison_pass
-from rucket.model import configurations as c
-from rucket.model.holds import Holds
+from rucket.model.buckets import configurations as c
+from rucket.model.jobs.holds import Holds
 from rucket.model.records import StreamPosition
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.ports.index import Table

@@ -8,9 +8,9 @@ import pytest
 from rucket.jobs.governor import INTENSITY_MIN, Governor
 from rucket.jobs.repair import RepairJob
 from rucket.jobs.throttle import Throttle
+from rucket.model.algorithms.latency_histogram import BUCKET_COUNT, bucket_of
+from rucket.model.algorithms.work_queue import WorkQueue
 from rucket.model.errors import DeviceError
-from rucket.model.latency_histogram import BUCKET_COUNT, bucket_of
-from rucket.model.work_queue import WorkQueue
 from tests.simulator.process import Process, SimulatedClock, SimulatedTasks
 from tests.simulator.scheduler import Scheduler
 from tests.simulator.threads import SimulatedThreads

@@ -22,7 +22,7 @@ from rucket.jobs.runner import (
     until_idle,
 )
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
-from rucket.model.holds import HeldError, Hold, HoldReason
+from rucket.model.jobs.holds import HeldError, Hold, HoldReason
 from rucket.ports.cluster import ClusterView
 from rucket.ports.jobs import JobName, JobState
 from rucket.state.job_controls import pause_job, start_job

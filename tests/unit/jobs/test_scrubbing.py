@@ -13,9 +13,9 @@ from rucket.jobs.garbage import ORPHAN_AGE_MS_MIN, remove_orphans
 from rucket.jobs.scrubbing import progress_of
 from rucket.model.errors import CorruptionError, CorruptRowError, DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import IndexReader, ReadSnapshot, Row, Table
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import object_row_key, put_statistics

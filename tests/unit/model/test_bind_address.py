@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.model.bind_address import BindAddress, parse_bind_address, parse_host
+from rucket.model.encoding.bind_address import BindAddress, parse_bind_address, parse_host
 
 
 @pytest.mark.parametrize(

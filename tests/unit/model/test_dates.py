@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.model.dates import parse_iso8601
+from rucket.model.encoding.dates import parse_iso8601
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from rucket.model.fair_shares import FairShares
+from rucket.model.algorithms.fair_shares import FairShares
 
 
 def fill(shares, user, **options):

@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from rucket.model.health import FAILED_PHI, FailureDetector, Health
+from rucket.model.algorithms.health import FAILED_PHI, FailureDetector, Health
 
 
 def _regular(jitter_s: float = 0.0, latency_s: float = 0.001) -> tuple[FailureDetector, float]:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.model.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
+from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
 
 DOCS = Path(__file__).parents[3] / "docs"
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.link_frames import (
+from rucket.model.messages.link_frames import (
     FRAME_HEADER,
     MESSAGE_SIZE_BYTES_MAX,
     PAYLOAD_SIZE_BYTES_MAX,
@@ -17,7 +17,7 @@ from rucket.model.link_frames import (
     FrameWriter,
     Lane,
 )
-from rucket.model.link_messages import (
+from rucket.model.messages.link_messages import (
     FROM_CLIENT,
     FROM_SERVER,
     CancelUpload,
@@ -32,7 +32,7 @@ from rucket.model.link_messages import (
     decode_message,
     encode_header,
 )
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.replica_messages import MalformedMessageError
 
 ID = bytes(range(16))
 ENCODED = {

@@ -2,7 +2,7 @@
 
 import random
 
-from rucket.model.session_names import SESSION_NAME, session_name_of
+from rucket.model.identifiers.session_names import SESSION_NAME, session_name_of
 
 
 def test_any_claims_give_a_valid_name():

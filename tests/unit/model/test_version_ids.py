@@ -3,7 +3,7 @@
 import pytest
 
 from rucket.model.errors import InvalidArgument
-from rucket.model.version_ids import format_version_id, parse_version_id
+from rucket.model.identifiers.version_ids import format_version_id, parse_version_id
 
 
 @pytest.mark.parametrize(("usual", "other"), ["-+", "_/"])

@@ -2,8 +2,8 @@
 
 import pytest
 
+from rucket.model.algorithms.work_queue import BYTES_PER_STEP, WorkQueue
 from rucket.model.errors import StorageFullError
-from rucket.model.work_queue import BYTES_PER_STEP, WorkQueue
 
 
 def steps(done, name):

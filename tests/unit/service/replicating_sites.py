@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.region_messages import Batch, Result, decode_message, encode_message
+from rucket.model.messages.region_messages import Batch, Result, decode_message, encode_message
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.records import Content, ObjectMetadata, VersionName
 from rucket.service.commits import committed
 from rucket.service.geo.incoming import IncomingChanges

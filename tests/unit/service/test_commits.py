@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.commit_ids import is_unreplicated_id, rank_of, unreplicated_id
 from rucket.model.errors import BucketNotEmpty, ConditionalRequestConflict
+from rucket.model.identifiers.commit_ids import is_unreplicated_id, rank_of, unreplicated_id
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
 from rucket.state.outcomes import Committed, Conflicted, Rejected
 from tests.unit.fakes import FakeRandom

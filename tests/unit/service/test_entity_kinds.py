@@ -10,8 +10,8 @@ import pytest
 
 from rucket.model.entities import Entity, EntityKey, EntityWrite
 from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
+from rucket.model.messages.region_messages import Batch, SentEntity
 from rucket.model.records import Record
-from rucket.model.region_messages import Batch, SentEntity
 from rucket.ports.index import Table
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.identity import iam

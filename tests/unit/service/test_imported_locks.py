@@ -3,7 +3,7 @@
 import pytest
 
 from rucket.model.errors import AccessDenied
-from rucket.model.imports import ImportControl, RemoveVersion, UpdateVersion, import_of
+from rucket.model.objects.imports import ImportControl, RemoveVersion, UpdateVersion, import_of
 from rucket.model.records import Content, Retention
 from rucket.service.imports.control import control_import
 from rucket.service.imports.passes import ImportPass

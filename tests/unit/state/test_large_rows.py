@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.encryption import stream_size_bytes
-from rucket.model.part_lookup import find_part
+from rucket.model.algorithms.weighted_cache import WeightedCache
+from rucket.model.objects.encryption import stream_size_bytes
+from rucket.model.objects.part_lookup import find_part
 from rucket.model.records import Content, Extent, ObjectMetadata, PartSummary
-from rucket.model.weighted_cache import WeightedCache
 from rucket.service.encryption.key_ring import new_data_key
 from rucket.service.encryption.object_encryption import ObjectOpener
 from rucket.service.reading import ByteSpan, blob_spans

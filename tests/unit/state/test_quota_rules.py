@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.model.configurations import encode_configuration
-from rucket.model.quotas import QUOTA, BucketQuota
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.quotas import QUOTA, BucketQuota
 from rucket.model.records import (
     NULL_VERSION,
     Content,

@@ -8,7 +8,7 @@ import pytest
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, UnknownFormatError
-from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
+from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 
 if TYPE_CHECKING:

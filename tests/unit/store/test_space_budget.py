@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket.cluster.refetch_space import RefetchSpace
-from rucket.model.holds import HeldError
+from rucket.model.jobs.holds import HeldError
 from rucket.store.log_cursors import BacklogLimit
 from rucket.store.space_budget import Purpose, SpaceBudget
 from tests.unit.fakes import FakeClock

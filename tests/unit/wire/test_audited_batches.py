@@ -7,7 +7,7 @@ import tarfile
 from collections import deque
 from dataclasses import replace
 
-from rucket.model.imports import RemoveVersion
+from rucket.model.objects.imports import RemoveVersion
 from rucket.service.audit.request_queue import RequestQueue
 from rucket.wire.app import make_app
 from rucket.wire.s3 import request_audit

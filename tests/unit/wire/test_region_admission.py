@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.model.region_messages import FORWARDED_HEADER, PATH
+from rucket.model.messages.region_messages import FORWARDED_HEADER, PATH
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT, PEER_NAME
 from rucket.wire.internode import region_server
 from rucket.wire.internode.region_server import ROUTES, RegionsApp

@@ -11,7 +11,7 @@ from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
 from rucket.console.pages.buckets.stored import LIFECYCLE
 from rucket.console.pages.buckets.tags import tag_node, tags_in
 from rucket.console.pages.buckets.xml_text import leaf, node, optional_leaf, optional_node
-from rucket.model.storage_classes import CLASSES_BY_COLDNESS
+from rucket.model.objects.storage_classes import CLASSES_BY_COLDNESS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -8,7 +8,7 @@ from rucket.console.page import FormError
 from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
 from rucket.console.pages.buckets.stored import NOTIFICATION
 from rucket.console.pages.buckets.xml_text import leaf, node, optional_leaf, optional_node, texts
-from rucket.model.notifications import EVENT_NAMES
+from rucket.model.buckets.notifications import EVENT_NAMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

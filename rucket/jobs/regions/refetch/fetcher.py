@@ -10,7 +10,7 @@ import msgspec
 
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import OperatingError
-from rucket.model.holds import HeldError
+from rucket.model.jobs.holds import HeldError
 from rucket.ports.jobs import JobName
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.geo.refetch import notes
@@ -18,7 +18,7 @@ from rucket.service.suspect_blobs import commit_notes, suspect_note
 from rucket.state.rows import filter_referenced
 
 if TYPE_CHECKING:
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
     from rucket.observe.refetch_metrics import RefetchMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.geo.refetch.fetching import VersionFetcher

@@ -25,11 +25,11 @@ from rucket.jobs.blob_scrubbing import verify_blob
 from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.throttle import Pacer
-from rucket.model.comparison_messages import KeyRange, Section
 from rucket.model.errors import EncryptionKeyError
+from rucket.model.messages.comparison_messages import KeyRange, Section
+from rucket.model.messages.refetch_messages import CheckRequest
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
-from rucket.model.refetch_messages import CheckRequest
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.geo.comparison import ranges

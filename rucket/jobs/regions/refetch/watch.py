@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NoReturn
 from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
-from rucket.model.refetch_messages import CheckRequest
+from rucket.model.messages.refetch_messages import CheckRequest
 from rucket.service.geo.refetch import notes
 from rucket.service.geo.refetch.status import view_data
 from rucket.service.suspect_blobs import SuspectQueue, commit_notes, supports_refetch

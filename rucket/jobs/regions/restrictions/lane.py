@@ -22,7 +22,7 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.feature_versions import PERMISSION_STATUS_VERSION, RESTRICTIONS_VERSION
 from rucket.model.hlc import LOGICAL_BITS
-from rucket.model.region_messages import PROTOCOL_VERSION, Result
+from rucket.model.messages.region_messages import PROTOCOL_VERSION, Result
 from rucket.ports.jobs import JobName
 from rucket.service.geo.compatibility.grants import for_earlier_release
 from rucket.service.geo.grant_order import (
@@ -47,9 +47,9 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
     from rucket.jobs.regions.restrictions.outbox import Origin
     from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingSummary
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import StreamPosition
-    from rucket.model.region_messages import Batch
     from rucket.ports.index import Snapshot
     from rucket.state.changes import Change
 

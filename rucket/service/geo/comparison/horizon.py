@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.imported_ids import written_hlc
+from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import NULL_VERSION
 from rucket.service.geo.comparison.notes import recorded_horizon
 from rucket.state.causality import is_newer
@@ -16,8 +16,8 @@ from rucket.state.rows import find_bucket
 from rucket.state.tombstones import find_tombstone
 
 if TYPE_CHECKING:
+    from rucket.model.messages.region_messages import SentVersion
     from rucket.model.records import BucketState
-    from rucket.model.region_messages import SentVersion
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceSettings
 

@@ -20,9 +20,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.comparison_messages import Horizon, PassReport, Trigger
 from rucket.model.feature_versions import ADMISSION_VERSION, RECORDED_PURGES_VERSION
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
+from rucket.model.messages.comparison_messages import Horizon, PassReport, Trigger
 from rucket.model.records import Hlc, Record
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
@@ -34,7 +34,7 @@ from rucket.state.rules.stream_rules import stream_note, stream_notes
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.comparison_messages import Resolution
+    from rucket.model.messages.comparison_messages import Resolution
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext, ServiceSettings
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.comparison_messages import KeyRange, Section
+from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.ports.index import Table
 from rucket.service.identity.key_wrapping import export_entity
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
-from rucket.model.comparison_messages import Resolution
 from rucket.model.errors import InvalidRequest
 from rucket.model.hlc import physical_ms_of
+from rucket.model.messages.comparison_messages import Resolution
 from rucket.service.geo.comparison.notes import commit_notes, is_outdated, pair_state, trigger_note
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.status import RegionData, request_checks, view_data
 from rucket.service.suspect_blobs import supports_refetch
 
 if TYPE_CHECKING:
-    from rucket.model.comparison_messages import PassReport
+    from rucket.model.messages.comparison_messages import PassReport
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.geo.comparison.notes import PairState

@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from rucket.model.comparison_messages import Gap
+from rucket.model.identifiers.version_ids import version_id_of
+from rucket.model.messages.comparison_messages import Gap
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.model.version_ids import version_id_of
 from rucket.service.commits import new_commit_id
 from rucket.state.causality import version_vector_of
 from rucket.state.commands import DeleteBucket, MergeRemoval
@@ -20,9 +20,9 @@ from rucket.state.version_removal import Request, checks_removals, lifted_locks,
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.comparison_messages import Resolution
+    from rucket.model.messages.comparison_messages import Resolution
+    from rucket.model.messages.region_messages import SentVersion
     from rucket.model.records import BucketInfo
-    from rucket.model.region_messages import SentVersion
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.state.object_versions import Version

@@ -5,7 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.comparison_messages import (
+from rucket.model.errors import RegionRejectedError
+from rucket.model.messages.comparison_messages import (
     CompareReply,
     Offer,
     PeerStatus,
@@ -14,8 +15,7 @@ from rucket.model.comparison_messages import (
     StatusQuery,
     Verdicts,
 )
-from rucket.model.errors import RegionRejectedError
-from rucket.model.refetch_messages import DataRead
+from rucket.model.messages.refetch_messages import DataRead
 from rucket.ports.jobs import JobName
 from rucket.service.geo.comparison.notes import latest_trigger, pair_state, recorded_horizon
 from rucket.service.geo.comparison.ranges import ROWS_PER_RANGE, read_page
@@ -28,7 +28,7 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
-    from rucket.model.comparison_messages import CompareRequest
+    from rucket.model.messages.comparison_messages import CompareRequest
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.comparison_messages import Verdict
-from rucket.model.imported_ids import written_hlc
-from rucket.model.records import NULL_VERSION
-from rucket.model.region_messages import (
+from rucket.model.identifiers.imported_ids import written_hlc
+from rucket.model.messages.comparison_messages import Verdict
+from rucket.model.messages.region_messages import (
     SentAccessKey,
     SentBucket,
     SentRemoval,
     SentUser,
     SentVersion,
 )
+from rucket.model.records import NULL_VERSION
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.comparison.notes import baseline_hlc, purge_horizon
@@ -45,10 +45,10 @@ from rucket.state.users.user_merging import access_key_changed_hlc
 from rucket.state.users.user_view import deleted_hlc_of, find_user_by_id, is_obsolete_fact
 
 if TYPE_CHECKING:
-    from rucket.model.comparison_messages import Offer
     from rucket.model.entities import Entity
+    from rucket.model.messages.comparison_messages import Offer
+    from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState, ObjectMetadata
-    from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceSettings
 

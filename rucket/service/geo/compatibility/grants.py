@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     SentAccessKey,
     SentBucket,
     SentEntity,
@@ -30,8 +30,8 @@ from rucket.state.lock_history import lock_attribute_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
+    from rucket.model.messages.region_messages import Batch, SentChange
     from rucket.model.records import BucketState
-    from rucket.model.region_messages import Batch, SentChange
 
 
 def for_earlier_release(batch: Batch, cleared: Collection[int], complete_hlc: int) -> Batch:

@@ -12,7 +12,7 @@ from rucket.service.geo.comparison.notes import pair_state
 from rucket.state.entities import supports_entities
 
 if TYPE_CHECKING:
-    from rucket.model.region_messages import RegionHandshake
+    from rucket.model.messages.region_messages import RegionHandshake
     from rucket.service.context import ServiceContext
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
-from rucket.model.region_messages import SentVersion
+from rucket.model.messages.region_messages import SentVersion
 from rucket.state.tombstones import defeats_deletion
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.model.region_messages import Batch, RegionHandshake
+    from rucket.model.messages.region_messages import Batch, RegionHandshake
     from rucket.ports.index import Snapshot
 
 

@@ -6,9 +6,9 @@ import binascii
 from collections import deque
 from typing import TYPE_CHECKING
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
-from rucket.model.encryption import has_md5_etag, hides_content
-from rucket.model.imported_ids import is_imported
+from rucket.model.identifiers.imported_ids import is_imported
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
+from rucket.model.objects.encryption import has_md5_etag, hides_content
 from rucket.model.records import REPLICA
 from rucket.service.checksum_hashers import new_hasher
 

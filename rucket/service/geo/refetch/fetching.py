@@ -25,8 +25,8 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
+from rucket.model.messages.refetch_messages import DataRead
 from rucket.model.records import Content, Extent
-from rucket.model.refetch_messages import DataRead
 from rucket.ports.index import Table
 from rucket.service.blocking_work import BlockingWork
 from rucket.service.commits import new_commit_id

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.comparison_messages import KeyRange  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.messages.comparison_messages import KeyRange  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.messages.refetch_messages import CheckRequest, DataStatus
 from rucket.model.records import Hlc, Record, VersionName
-from rucket.model.refetch_messages import CheckRequest, DataStatus
 from rucket.service.commits import new_commit_id
 from rucket.service.suspect_blobs import STREAM, commit_notes, supports_refetch
 from rucket.state.commands import StreamNote

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.crc32c import crc32c
-from rucket.model.encryption import hides_content
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError
-from rucket.model.refetch_messages import DataReply
+from rucket.model.messages.refetch_messages import DataReply
+from rucket.model.objects.encryption import hides_content
 from rucket.service.geo.refetch.stored_versions import identity_of, sealed_identity_of
 from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.suspect_blobs import report_unreadable
@@ -15,8 +15,8 @@ from rucket.state.changes import VersionChange, find_changed_versions
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
+    from rucket.model.messages.refetch_messages import DataRead
     from rucket.model.records import Content, ObjectMetadata
-    from rucket.model.refetch_messages import DataRead
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.comparison_messages import CompareRequest
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
-from rucket.model.refetch_messages import DataReply
+from rucket.model.messages.comparison_messages import CompareRequest
+from rucket.model.messages.refetch_messages import DataReply
 from rucket.service.geo.refetch import notes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rucket.model.refetch_messages import DataRead
+    from rucket.model.messages.refetch_messages import DataRead
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext

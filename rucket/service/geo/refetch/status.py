@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.refetch_messages import CheckRequest, CheckStatus, DataStatus
+from rucket.model.messages.refetch_messages import CheckRequest, CheckStatus, DataStatus
 from rucket.ports.jobs import JobName
 from rucket.service.geo.refetch import notes
 from rucket.service.geo.refetch.notes import OPERATOR, Check

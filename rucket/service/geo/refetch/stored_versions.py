@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.encryption import (
+from rucket.model.errors import CorruptionError, DeviceError
+from rucket.model.messages.refetch_messages import READ_SIZE_BYTES_MAX
+from rucket.model.names import BlobId
+from rucket.model.objects.encryption import (
     TAG_SIZE_BYTES,
     decode_encryption_record,
     hides_content,
     stream_size_bytes,
     streams_of,
 )
-from rucket.model.errors import CorruptionError, DeviceError
-from rucket.model.names import BlobId
-from rucket.model.refetch_messages import READ_SIZE_BYTES_MAX
 from rucket.service.encryption.chunks import StreamOpener, reseal
 from rucket.service.encryption.object_encryption import extents_by_stream
 from rucket.service.geo.refetch.digests import VersionDigests

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from typing_extensions import override
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES

@@ -25,7 +25,7 @@ from typing import Final
 
 import msgspec
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.model.formats import unknown_format
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES

@@ -7,7 +7,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey

@@ -19,7 +19,7 @@ from bisect import bisect_left
 from itertools import compress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError, ServiceUnavailable
-from rucket.model.region_messages import FORWARDED_BUCKET_PARAMETER
+from rucket.model.messages.region_messages import FORWARDED_BUCKET_PARAMETER
 from rucket.ports.regions import ForwardedRequest
 from rucket.service.geo.coordination import coordinator_of
 from rucket.wire.s3.exchange import close_chunks

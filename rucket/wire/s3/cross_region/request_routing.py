@@ -19,7 +19,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import (
     NoSuchKey,
     NoSuchVersion,
@@ -28,7 +28,7 @@ from rucket.model.errors import (
     S3Error,
     ServiceUnavailable,
 )
-from rucket.model.key_messages import ObjectRef
+from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.names import check_object_key
 from rucket.ports.asgi import IS_FORWARDED
 from rucket.service.geo.coordination import coordinator_of

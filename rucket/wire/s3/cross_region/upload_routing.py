@@ -1,7 +1,7 @@
 """Routes a request for a multipart upload to the region that created the upload.
 
-The upload ID identifies that region (`rucket.model.upload_ids`). For an ID without a region tag,
-the other regions are tried in turn.
+The upload ID identifies that region (`rucket.model.identifiers.upload_ids`). For an ID without a
+region tag, the other regions are tried in turn.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from rucket.model.errors import (
     S3Error,
     ServiceUnavailable,
 )
-from rucket.model.key_messages import ObjectRef
-from rucket.model.upload_ids import region_of_upload
-from rucket.model.version_ids import parse_version_id
+from rucket.model.identifiers.upload_ids import region_of_upload
+from rucket.model.identifiers.version_ids import parse_version_id
+from rucket.model.messages.key_messages import ObjectRef
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes
 from rucket.service.geo.placement import home_of, placement_of

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, MetadataTooLarge
-from rucket.model.header_values import is_header_value
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.records import UNDECODABLE
-from rucket.model.version_ids import version_id_of
 from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
 from rucket.state.object_versions import find_version
 from rucket.state.revisions import revision_of

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import LOGGING, OBJECT_LOCK
+from rucket.model.buckets.configurations import LOGGING, OBJECT_LOCK
 from rucket.model.errors import InvalidRequest
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.geo.placement import home_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.encryption import SSE_C, decode_encryption_record
+from rucket.model.objects.encryption import SSE_C, decode_encryption_record
 from rucket.service.authorization.decision import decide
 from rucket.state.archives import is_archived
 from rucket.wire.s3.protocol.request_conditions import access_of

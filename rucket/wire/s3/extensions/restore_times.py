@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from rucket.model.dates import LATEST_MS, parse_iso8601
+from rucket.model.encoding.dates import LATEST_MS, parse_iso8601
 from rucket.model.errors import InvalidArgument
 from rucket.model.hlc import LOGICAL_BITS, LOGICAL_MASK, physical_ms_of
 from rucket.wire.http.timestamps import format_exact_iso8601

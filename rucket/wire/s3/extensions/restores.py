@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidArgument
 from rucket.model.hlc import physical_ms_of
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.authorization.decision import ChangedKey, authorize
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.key_history import ExpiredHistory

@@ -13,7 +13,7 @@ from rucket.model.errors import (
     MethodNotAllowed,
     PreconditionFailed,
 )
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.s3.buckets import check_expected_owner, existing_bucket

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from python_multipart.exceptions import FormParserError
 from python_multipart.multipart import MultipartParser, parse_options_header
 
-from rucket.model.checksums import ChecksumAlgorithm
 from rucket.model.errors import (
     EntityTooLarge,
     EntityTooSmall,
@@ -22,6 +21,7 @@ from rucket.model.errors import (
     MaxPostPreDataLengthExceededError,
     PreconditionFailed,
 )
+from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.wire.s3.protocol.checksums import check_digest, new_hasher, parse_declared_checksum
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from rucket.model.compatibility import compatibility_of, strip_slashes
+from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.model.errors import NoSuchUpload, S3Error
 from rucket.service.index_prefetch import for_each_lookup
 from rucket.service.s3.multipart import parse_upload_id

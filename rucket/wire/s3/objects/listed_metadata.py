@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, urlencode
 
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.ports.index import Table, preload
 from rucket.service.authorization.decision import decide
 from rucket.service.authorization.required_actions import action_of

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     PUBLIC_ACCESS_BLOCK,
     PublicAccessBlock,
     encode_configuration,

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import InvalidPartNumber, InvalidRequest, PreconditionFailed, S3Error
-from rucket.model.part_lookup import find_part
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
+from rucket.model.objects.part_lookup import find_part
 from rucket.service.reading import ByteSpan
 from rucket.service.s3.objects import modified_ms
 from rucket.wire.http.headers import response_overrides

@@ -14,8 +14,8 @@ from urllib.parse import parse_qsl, urlencode
 
 import msgspec
 
-from rucket.model.configurations import Tag
-from rucket.model.dates import parse_iso8601
+from rucket.model.buckets.configurations import Tag
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import (
     AccessDenied,
     InvalidArgument,
@@ -23,9 +23,9 @@ from rucket.model.errors import (
     NoSuchUpload,
     S3Error,
 )
+from rucket.model.identifiers.version_ids import parse_version_id
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, DEFAULT_STORAGE_CLASS
 from rucket.model.records import Retention
-from rucket.model.storage_classes import ARCHIVE_CLASSES, DEFAULT_STORAGE_CLASS
-from rucket.model.version_ids import parse_version_id
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import Decision, Reason, decide, record
 from rucket.service.authorization.earlier_states import may_have_policy

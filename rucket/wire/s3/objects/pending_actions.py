@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import LIFECYCLE
-from rucket.model.dates import LATEST_MS
+from rucket.model.buckets.configurations import LIFECYCLE
+from rucket.model.buckets.replication import REPLICATION
+from rucket.model.encoding.dates import LATEST_MS
 from rucket.model.records import REPLICA
-from rucket.model.replication import REPLICATION
 from rucket.service.bucket_replication.status import WORST_FIRST, replication_status
 from rucket.service.geo.arrival import arrival_status
 from rucket.service.s3.lifecycle_rules import abort_of, expiration_of

@@ -13,7 +13,7 @@ import json
 import re
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.dates import parse_iso8601
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import (
     AccessDenied,
     InvalidArgument,

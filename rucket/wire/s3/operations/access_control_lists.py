@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import ACL
+from rucket.model.buckets.configurations import ACL
 from rucket.model.errors import InvalidRequest
 from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import ignores_acls

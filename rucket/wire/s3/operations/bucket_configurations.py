@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     BucketLoggingStatus,
     Configuration,
     Tagging,

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import find_configuration
-from rucket.model.notifications import (
+from rucket.model.buckets.configurations import find_configuration
+from rucket.model.buckets.notifications import (
     NOTIFICATION,
     NotificationConfiguration,
     StoredNotifications,

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     POLICY,
     PUBLIC_ACCESS_BLOCK,
     PublicAccessBlock,

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import find_configuration
+from rucket.model.buckets.configurations import find_configuration
+from rucket.model.buckets.replication import (
+    REPLICATION,
+    ReplicationConfiguration,
+    StoredReplication,
+)
 from rucket.model.errors import ReplicationConfigurationNotFoundError
-from rucket.model.replication import REPLICATION, ReplicationConfiguration, StoredReplication
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.service.bucket_replication.permissions import (
     authorize_delegation,

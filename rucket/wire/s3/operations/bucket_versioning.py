@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
-from rucket.model.configurations import Configuration
+from rucket.model.buckets.configurations import Configuration
+from rucket.model.buckets.replication import REPLICATION
 from rucket.model.errors import (
     IllegalVersioningConfigurationException,
     InvalidBucketState,
     OperationNotImplemented,
 )
-from rucket.model.replication import REPLICATION
 from rucket.service.s3 import buckets
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.wire.s3.objects.object_request import bucket_of

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.model.compatibility import LIKE_S3
-from rucket.model.configurations import Tag, Tagging, TagSet
+from rucket.model.buckets.compatibility import LIKE_S3
+from rucket.model.buckets.configurations import Tag, Tagging, TagSet
 from rucket.model.errors import AccessDenied, BucketNotEmpty, InvalidArgument
 from rucket.model.names import BUCKET_ARN_PREFIX, REGION_NAME
 from rucket.service.authorization.decision import (

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
-from rucket.model.encryption import hides_content
 from rucket.model.errors import InvalidArgument, InvalidRequest
-from rucket.model.version_ids import NULL_VERSION_ID
+from rucket.model.identifiers.version_ids import NULL_VERSION_ID
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
+from rucket.model.objects.encryption import hides_content
 from rucket.service.s3 import copying
 from rucket.service.s3.copying import CopyPlan, NewChecksum
 from rucket.service.s3.new_objects import CUSTOMER_KEYS_BLOCKED, new_metadata

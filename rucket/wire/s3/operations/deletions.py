@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import LOGGING
+from rucket.model.buckets.configurations import LOGGING
 from rucket.model.errors import AccessDenied, InvalidArgument, S3Error
 from rucket.model.names import check_object_key
 from rucket.service.authorization.decision import authorize

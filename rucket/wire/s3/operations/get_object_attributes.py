@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import InvalidArgument, InvalidRequest
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.versions import accessible_metadata

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
-from rucket.model.imports import IMPORT
+from rucket.model.objects.imports import IMPORT
 from rucket.model.records import NULL_VERSION
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.version_listing import BEFORE_ALL, ListedVersion, VersionQuery, list_versions

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from rucket.model.configurations import OBJECT_LOCK, Configuration
-from rucket.model.dates import parse_iso8601
+from rucket.model.buckets.configurations import OBJECT_LOCK, Configuration
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.model.errors import (
     InvalidArgument,
     InvalidRequest,

@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
-from rucket.model.configurations import Tag, Tagging, TagSet
+from rucket.model.buckets.configurations import Tag, Tagging, TagSet
 from rucket.model.errors import S3Error
-from rucket.model.version_ids import version_id_of
+from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
 from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags

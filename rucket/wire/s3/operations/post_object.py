@@ -7,11 +7,11 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from rucket.model.configurations import Tagging
+from rucket.model.buckets.configurations import Tagging
+from rucket.model.buckets.notifications import FORM_UPLOAD
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument
-from rucket.model.header_values import is_header_value
 from rucket.model.names import check_object_key
-from rucket.model.notifications import FORM_UPLOAD
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3 import objects
 from rucket.service.s3.admission import Admission, WritePlan

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.quotas import QUOTA
+from rucket.model.buckets.quotas import QUOTA
 from rucket.service.s3 import objects
 from rucket.service.s3.admission import Admission, WritePlan
 from rucket.service.s3.new_objects import new_metadata

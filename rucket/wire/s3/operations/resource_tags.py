@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     TAGGING,
     Configuration,
     Tag,

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 import msgspec
 from typing_extensions import override
 
-from rucket.model.checksums import ChecksumAlgorithm
 from rucket.model.errors import (
     BadDigest,
     EntityTooLarge,
@@ -29,6 +28,7 @@ from rucket.model.errors import (
     RequestTimeout,
     XAmzContentSHA256Mismatch,
 )
+from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.service.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.http.headers import parse_content_length, parse_content_md5
 from rucket.wire.s3.protocol.checksums import (

@@ -29,8 +29,8 @@ from typing import TYPE_CHECKING
 import awscrt.checksums  # type: ignore[import-untyped]
 import msgspec
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.errors import BadDigest, InvalidRequest
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.records import Checksum
 from rucket.service.checksum_hashers import Hasher as Hasher  # noqa: PLC0414 -- re-exported
 from rucket.service.checksum_hashers import new_hasher as new_hasher  # noqa: PLC0414 -- likewise

@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import CORS, CorsConfiguration, find_configuration
+from rucket.model.buckets.configurations import CORS, CorsConfiguration, find_configuration
 from rucket.policy.wildcards import Pattern
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.model.configurations import CorsRule
+    from rucket.model.buckets.configurations import CorsRule
     from rucket.service.context import ServiceContext
 
 Headers = list[tuple[str, str]]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.notifications import EventOrigin
+from rucket.model.buckets.notifications import EventOrigin
 
 if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request

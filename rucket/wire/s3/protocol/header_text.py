@@ -17,7 +17,7 @@ import binascii
 import re
 from itertools import groupby
 
-from rucket.model.header_values import is_header_value
+from rucket.model.encoding.header_values import is_header_value
 from rucket.wire.http.percent_encoding import uri_encode
 
 _WORD = re.compile(r"=\?(utf-8|iso-8859-1|us-ascii)\?([bq])\?([^?\s]*)\?=", re.IGNORECASE)

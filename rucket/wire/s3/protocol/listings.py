@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
-from rucket.model.storage_classes import ARCHIVE_CLASSES
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.ports.index import Table, preload
 from rucket.service.identity.users import display_name_of
 from rucket.state.archives import restoration_at

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.errors import BadDigest, InvalidRequest
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.wire.http.headers import parse_content_length
 from rucket.wire.s3.protocol.checksums import (
     DEFAULT_ALGORITHM,

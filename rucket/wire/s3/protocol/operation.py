@@ -15,7 +15,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rucket.model.checksums import ChecksumAlgorithm
+    from rucket.model.objects.checksums import ChecksumAlgorithm
     from rucket.model.records import VersionName
     from rucket.policy.policy_conditions import ConditionContext
     from rucket.policy.requester import Requester

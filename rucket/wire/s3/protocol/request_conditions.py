@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
-from rucket.model.dates import parse_iso8601
+from rucket.model.encoding.dates import parse_iso8601
 from rucket.policy.condition_keys import ABSENT_KEYS, LISTING_ACTIONS, LISTING_KEYS
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import principal_values
@@ -21,7 +21,7 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.configurations import Tag
+    from rucket.model.buckets.configurations import Tag
     from rucket.wire.s3.protocol.operation import S3Request
 
 _REQUEST_TAG = "s3:requestobjecttag/"

@@ -19,8 +19,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.checksums import ChecksumType
 from rucket.model.errors import InvalidArgument, InvalidRequest, MissingContentLength
+from rucket.model.objects.checksums import ChecksumType
 from rucket.wire.http.headers import is_aws_chunked
 from rucket.wire.s3.protocol.multipart_checksums import algorithm_mismatch_error
 from rucket.wire.sigv4.payload_hash import PayloadKind, parse_payload_hash

@@ -20,7 +20,6 @@ import json
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.encryption import SSE_C, SSE_KMS, decode_encryption_record
 from rucket.model.errors import (
     AccessDenied,
     InvalidArgument,
@@ -30,6 +29,7 @@ from rucket.model.errors import (
     MalformedXML,
     OperationNotImplemented,
 )
+from rucket.model.objects.encryption import SSE_C, SSE_KMS, decode_encryption_record
 from rucket.service.encryption.key_ring import KEY_SIZE_BYTES, KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
 from rucket.service.identity.users import derived_account_id

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     ACL,
     BucketLoggingStatus,
     CorsConfiguration,

@@ -16,7 +16,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.validation.log_targets import find_target
 
 if TYPE_CHECKING:
-    from rucket.model.configurations import BucketLoggingStatus
+    from rucket.model.buckets.configurations import BucketLoggingStatus
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.errors import InvalidTargetBucketForLogging
 from rucket.policy.access_control_list import Grant
 from rucket.policy.actions import FULL_CONTROL
@@ -13,7 +13,7 @@ from rucket.service.s3.new_objects import NO_ACL, RequestedAcl
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
-    from rucket.model.configurations import LoggingEnabled
+    from rucket.model.buckets.configurations import LoggingEnabled
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
 

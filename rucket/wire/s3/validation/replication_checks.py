@@ -12,7 +12,13 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import find_configuration
+from rucket.model.buckets.configurations import find_configuration
+from rucket.model.buckets.replication import (
+    REPLICATION,
+    DestinationBucket,
+    StoredReplication,
+    parse_bucket_arn,
+)
 from rucket.model.errors import (
     AccessDenied,
     InvalidArgument,
@@ -20,13 +26,7 @@ from rucket.model.errors import (
     MalformedXML,
     OperationNotImplemented,
 )
-from rucket.model.replication import (
-    REPLICATION,
-    DestinationBucket,
-    StoredReplication,
-    parse_bucket_arn,
-)
-from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.identity.users import account_id_of
 from rucket.state.object_versions import VERSIONING_ENABLED
@@ -35,13 +35,13 @@ from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.validation.lifecycle import RULE_ID_LENGTH_MAX
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketInfo
-    from rucket.model.replication import (
+    from rucket.model.buckets.replication import (
         ReplicationConfiguration,
         ReplicationDestination,
         ReplicationFilter,
         ReplicationRule,
     )
+    from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

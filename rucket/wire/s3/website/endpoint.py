@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.model.configurations import WEBSITE, WebsiteConfiguration, find_configuration
+from rucket.model.buckets.configurations import WEBSITE, WebsiteConfiguration, find_configuration
 from rucket.model.errors import MethodNotAllowed, NoSuchBucket, NoSuchWebsiteConfiguration, S3Error
 from rucket.service.index_prefetch import prefetch, read_index
 from rucket.service.s3.buckets import existing_bucket
@@ -42,7 +42,7 @@ from rucket.wire.s3.website.error_pages import error_headers, error_page
 from rucket.wire.s3.website.redirects import find_rule, path_of, quote_url, redirected_path
 
 if TYPE_CHECKING:
-    from rucket.model.configurations import RoutingRule
+    from rucket.model.buckets.configurations import RoutingRule
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext

@@ -20,7 +20,7 @@ from urllib.parse import quote
 from rucket.wire.http.percent_encoding import uri_encode
 
 if TYPE_CHECKING:
-    from rucket.model.configurations import RoutingRule, WebsiteConfiguration
+    from rucket.model.buckets.configurations import RoutingRule, WebsiteConfiguration
 
 _URL_SAFE_CHARACTERS = "!#$%&'()*+,/:;=?@[]~"
 

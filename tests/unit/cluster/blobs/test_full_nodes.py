@@ -12,7 +12,7 @@ from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import StorageFullError, WriteQuorumError
-from rucket.model.node_space import AMPLE_BYTES, advertised_bytes
+from rucket.model.messages.node_space import AMPLE_BYTES, advertised_bytes
 from rucket.net.cluster import replica_client
 from rucket.ports.cluster import NodeReport
 from rucket.runtime.system import SystemClock

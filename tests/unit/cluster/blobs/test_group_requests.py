@@ -17,7 +17,7 @@ from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.model.feature_versions import GROUPS_VERSION
-from rucket.model.group_messages import (
+from rucket.model.messages.group_messages import (
     GroupDigest,
     decode_bulk_read,
     decode_confirmations,
@@ -26,7 +26,7 @@ from rucket.model.group_messages import (
     encode_confirmations,
     encode_digests,
 )
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.ports.cluster import NodeReport
 from rucket.service.admin.node_safety import Check, is_at_risk

@@ -14,8 +14,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
-from rucket.model.holding_messages import decode_held, decode_packed_ids, encode_held
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.holding_messages import decode_held, decode_packed_ids, encode_held
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.ports.cluster import NodeReport
 from rucket.service.admin.node_safety import Check, is_at_risk

@@ -18,7 +18,7 @@ from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.fragments.hedge_delay import HedgeDelay
 from rucket.cluster.fragments.open_fragments import OpenFragments
-from rucket.model import work_queue
+from rucket.model.algorithms import work_queue
 from rucket.model.errors import StorageFullError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs import passes

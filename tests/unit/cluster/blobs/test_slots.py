@@ -14,8 +14,8 @@ from rucket.cluster.placement import Policy
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.blob_scrubbing import HeldBlobs, scrub_blobs
 from rucket.model.errors import NoFreeDiskError, OverloadedError, WriteQuorumError
-from rucket.model.scrub_cursor import ScrubCursor
-from rucket.model.slot_ids import blob_of, slot_ids
+from rucket.model.identifiers.slot_ids import blob_of, slot_ids
+from rucket.model.jobs.scrub_cursor import ScrubCursor
 from rucket.ports.index import Table
 from rucket.ports.replicas import DiskUsage
 from rucket.runtime.system import SystemClock, SystemRandom

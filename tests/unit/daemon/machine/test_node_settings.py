@@ -9,7 +9,7 @@ import pytest
 from rucket.cluster.machine_layout import layout_for
 from rucket.config.cluster import ClusterSettings
 from rucket.daemon.machine.node_settings import MachineCluster
-from rucket.model.bind_address import BindAddress
+from rucket.model.encoding.bind_address import BindAddress
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from rucket.daemon.membership.discovery import (
     with_members,
     write_members,
 )
-from rucket.model.bind_address import BindAddress
+from rucket.model.encoding.bind_address import BindAddress
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 from tests.support import ec2_server as ec2_mock

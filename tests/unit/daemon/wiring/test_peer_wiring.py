@@ -12,8 +12,8 @@ from rucket.daemon.wiring.replicas import serve_replicas
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.run_files import peer_health_file
 from rucket.devices.node_devices import open_node_devices
+from rucket.model.algorithms.health import Health
 from rucket.model.feature_versions import LINK_VERSION
-from rucket.model.health import Health
 from rucket.runtime.system import SystemClock
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from tests.support.polling import wait_until_async

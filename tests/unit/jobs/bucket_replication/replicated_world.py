@@ -11,18 +11,18 @@ from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender, key_versions
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     OBJECT_LOCK,
     ObjectLockConfiguration,
     encode_configuration,
 )
-from rucket.model.errors import LogPositionLostError
-from rucket.model.replication import (
+from rucket.model.buckets.replication import (
     DestinationBucket,
     ReplicationConfiguration,
     ReplicationDestination,
     ReplicationRule,
 )
+from rucket.model.errors import LogPositionLostError
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.service.bucket_replication.status import replication_status

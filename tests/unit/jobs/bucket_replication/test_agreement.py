@@ -3,8 +3,8 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rucket.model.buckets.replication import DestinationBucket
 from rucket.model.errors import S3Error
-from rucket.model.replication import DestinationBucket
 from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.bucket_replication.targets import TargetUnavailableError
 from rucket.service.s3.objects import Deletion, delete_object

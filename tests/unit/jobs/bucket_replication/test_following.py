@@ -8,7 +8,8 @@ import pytest
 
 from rucket.jobs.bucket_replication.follower import end_unknown_streams
 from rucket.jobs.stream_backlog import BacklogWatch
-from rucket.model.configurations import encode_configuration
+from rucket.model.buckets.configurations import encode_configuration
+from rucket.model.buckets.replication import DestinationBucket, SourceSelectionCriteria, Switch
 from rucket.model.errors import CommitUnknownError
 from rucket.model.records import (
     REPLICA,
@@ -18,7 +19,6 @@ from rucket.model.records import (
     Restoration,
     Retention,
 )
-from rucket.model.replication import DestinationBucket, SourceSelectionCriteria, Switch
 from rucket.policy.access_control_list import canned_acl
 from rucket.service.authorization.acl_modes import ACLS_IGNORED
 from rucket.service.bucket_replication.administration import (

@@ -10,9 +10,9 @@ from rucket.jobs.bucket_replication.follower import Follower
 from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.sender import Sender
-from rucket.model.holds import Hold, HoldReason
+from rucket.model.buckets.replication import DestinationBucket
+from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.records import Content
-from rucket.model.replication import DestinationBucket
 from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.old_state import undecided_hold

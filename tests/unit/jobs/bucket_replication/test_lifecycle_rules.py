@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from rucket.jobs.lifecycle import LifecyclePass
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     LIFECYCLE,
     LifecycleConfiguration,
     LifecycleExpiration,
@@ -15,7 +15,7 @@ from rucket.model.configurations import (
     Transition,
     encode_configuration,
 )
-from rucket.model.replication import DestinationBucket, Switch
+from rucket.model.buckets.replication import DestinationBucket, Switch
 from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.s3.buckets import put_configuration

@@ -5,10 +5,10 @@ import math
 import pytest
 
 from rucket.jobs.bucket_replication import follower as follower_module
-from rucket.model.configurations import Tag
+from rucket.model.buckets.configurations import Tag
+from rucket.model.buckets.replication import DestinationBucket, ReplicationFilter, Switch
 from rucket.model.errors import CommitUnknownError, CorruptionError, DeviceError
 from rucket.model.hlc import physical_ms_of
-from rucket.model.replication import DestinationBucket, ReplicationFilter, Switch
 from rucket.service.bucket_replication.administration import (
     get_replication_status,
     retry_replication,

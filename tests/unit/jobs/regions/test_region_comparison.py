@@ -8,8 +8,8 @@ import random
 import pytest
 
 from rucket.jobs.history import expire_history
-from rucket.model.comparison_messages import KeyRange, Section
 from rucket.model.errors import InvalidRequest
+from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.model.records import AccessKey, Content, Extent, User
 from rucket.ports.index import Table
 from rucket.service.geo.comparison import notes, ranges

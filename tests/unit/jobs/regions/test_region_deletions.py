@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
-from rucket.model.key_messages import KeyReply
+from rucket.model.messages.key_messages import KeyReply
+from rucket.model.messages.region_messages import Batch, Result, SentRemoval, SentVersion
 from rucket.model.records import Content
-from rucket.model.region_messages import Batch, Result, SentRemoval, SentVersion
 from rucket.state.commands import (
     DeleteObject,
     ExaminedRules,

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import OverloadedError
-from rucket.model.region_messages import SentRemoval, SentVersion
+from rucket.model.messages.region_messages import SentRemoval, SentVersion
 from rucket.state.commands import ChangeObject, DeleteObject, ObjectChanges, PutBucketConfiguration
 from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
 

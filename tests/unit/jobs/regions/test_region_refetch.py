@@ -10,9 +10,15 @@ import msgspec
 import pytest
 
 from rucket.jobs.regions.refetch import scans
-from rucket.model.comparison_messages import CompareRequest, StatusQuery
-from rucket.model.encryption import SSE_C, streams_of
 from rucket.model.errors import InvalidRequest, RegionRejectedError
+from rucket.model.messages.comparison_messages import CompareRequest, StatusQuery
+from rucket.model.messages.refetch_messages import DataRead
+from rucket.model.messages.region_messages import (
+    MalformedMessageError,
+    decode_message,
+    encode_message,
+)
+from rucket.model.objects.encryption import SSE_C, streams_of
 from rucket.model.records import (
     REPLICA,
     Checksum,
@@ -21,8 +27,6 @@ from rucket.model.records import (
     ReplicationStatus,
     Retention,
 )
-from rucket.model.refetch_messages import DataRead
-from rucket.model.region_messages import MalformedMessageError, decode_message, encode_message
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey

@@ -10,8 +10,7 @@ import msgspec
 from rucket.jobs.regions.replication import RegionStream, StreamPorts
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.model.errors import LogPositionLostError, RegionUnreachableError
-from rucket.model.records import Content, StreamPosition
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
     BatchResponse,
     RegionHandshake,
@@ -19,6 +18,7 @@ from rucket.model.region_messages import (
     SentEntity,
     SentVersion,
 )
+from rucket.model.records import Content, StreamPosition
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.arrival import arrival_status
 from rucket.service.geo.outgoing import OutgoingChanges
@@ -40,8 +40,8 @@ from tests.unit.state.applied_log import AppliedLog, metadata
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.messages.region_messages import Batch
     from rucket.model.records import Record
-    from rucket.model.region_messages import Batch
     from rucket.ports.log import LogEntry
     from rucket.state.outcomes import Outcome
 

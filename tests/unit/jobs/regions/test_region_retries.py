@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from rucket.jobs.stream_backlog import BacklogWatch
-from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_configuration
+from rucket.model.buckets.configurations import PLACEMENT, BucketPlacement, encode_configuration
 from rucket.model.errors import (
     CommitUnknownError,
     CorruptionError,
@@ -15,9 +15,9 @@ from rucket.model.errors import (
     OverloadedError,
     RegionUnreachableError,
 )
-from rucket.model.key_messages import ObjectRef
+from rucket.model.messages.key_messages import ObjectRef
+from rucket.model.messages.region_messages import SentBucket, SentRemoval
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.model.region_messages import SentBucket, SentRemoval
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.key_sync import KeySync

@@ -18,7 +18,7 @@ import uvloop
 
 from rucket.config.cluster import ClusterSettings
 from rucket.model.errors import DeviceError
-from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
+from rucket.model.messages.replica_messages import BATCH_SIZE_BYTES_MAX, encode_batch
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id

@@ -9,8 +9,8 @@ import struct
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from rucket.model.bulk_handshake import BulkOffer, decode_offer
-from rucket.model.replica_messages import MalformedMessageError
+from rucket.model.messages.bulk_handshake import BulkOffer, decode_offer
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster import bulk_records
 from rucket.net.cluster.bulk_connection import create_offer
 from rucket.net.cluster.bulk_records import RecordReader, RecordWriter, create_record_layer

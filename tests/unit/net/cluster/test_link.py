@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import DeviceError, DeviceUnavailableError
-from rucket.model.link_frames import FrameWriter, Lane
-from rucket.model.link_messages import WINDOW_BYTES, Read, StorePiece, encode_header
-from rucket.model.replica_messages import encode_batch
+from rucket.model.messages.link_frames import FrameWriter, Lane
+from rucket.model.messages.link_messages import WINDOW_BYTES, Read, StorePiece, encode_header
+from rucket.model.messages.replica_messages import encode_batch
 from rucket.net.cluster import link_session
 from rucket.net.cluster.link_client import LAG_S, READ_STALL_S_MAX
 from rucket.net.http.server import IDLE_CHECK_INTERVAL_S

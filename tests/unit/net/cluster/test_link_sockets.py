@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import DeviceUnavailableError
-from rucket.model.replica_messages import encode_batch
+from rucket.model.messages.replica_messages import encode_batch
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, Node, ServiceLoop, client_of

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.model.health import Health
+from rucket.model.algorithms.health import Health
 from rucket.model.names import BlobId
 from rucket.net.cluster import peer_watch
 from rucket.net.cluster.peer_watch import PeerMonitor

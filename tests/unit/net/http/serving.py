@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 
-    from rucket.model.client_address import Network
+    from rucket.model.encoding.client_address import Network
     from rucket.net.http.request_head import MalformedRequestError
     from rucket.ports.asgi import Application, HeaderPairs, Receive, Scope, Send
 

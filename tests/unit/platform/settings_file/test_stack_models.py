@@ -11,7 +11,7 @@ import yaml
 from pydantic import ValidationError
 
 from docs.generators import stack_file_page
-from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
+from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file import stack_models
 from rucket_platform.settings_file.stack_config import read_topology

@@ -6,8 +6,8 @@ import pytest
 from rucket.cluster.erasure import Profile
 from rucket.cluster.tolerance import Margin
 from rucket.model.errors import InvalidArgument
+from rucket.model.identifiers.slot_ids import StripeLayout
 from rucket.model.names import ID_SIZE_BYTES
-from rucket.model.slot_ids import StripeLayout
 from rucket.ports.cluster import BlobRedundancy, RepairGaps
 from rucket.ports.devices import DeviceView, DiskView
 from rucket.ports.monitoring import NodeStatus

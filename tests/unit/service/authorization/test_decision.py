@@ -13,7 +13,7 @@ import msgspec
 import pytest
 from typing_extensions import override
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     ACL,
     OWNERSHIP,
     POLICY,

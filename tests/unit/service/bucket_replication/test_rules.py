@@ -4,10 +4,8 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.commit_ids import unreplicated_id
-from rucket.model.configurations import Tag, encode_configuration
-from rucket.model.records import REPLICA, BucketInfo, ObjectMetadata, ReplicationStatus
-from rucket.model.replication import (
+from rucket.model.buckets.configurations import Tag, encode_configuration
+from rucket.model.buckets.replication import (
     REPLICATION,
     DestinationBucket,
     ReplicationAnd,
@@ -19,6 +17,8 @@ from rucket.model.replication import (
     Switch,
     parse_bucket_arn,
 )
+from rucket.model.identifiers.commit_ids import unreplicated_id
+from rucket.model.records import REPLICA, BucketInfo, ObjectMetadata, ReplicationStatus
 from rucket.service.bucket_replication.rules import rules_of
 
 _SWITCH = st.sampled_from([None, Switch(status="Enabled"), Switch(status="Disabled")])

@@ -11,8 +11,8 @@ import pytest
 from rucket.config.declarations import read_declarations
 from rucket.config.settings import Settings
 from rucket.model.errors import CommitUnknownError, ConfigurationError, RegionUnreachableError
+from rucket.model.messages.region_messages import RegionHandshake
 from rucket.model.records import StreamPosition
-from rucket.model.region_messages import RegionHandshake
 from rucket.service.admin.quotas import get_quota
 from rucket.service.context import ServiceContext
 from rucket.service.declarations import startup

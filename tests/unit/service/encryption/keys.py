@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.model.encryption import plain_size_bytes
+from rucket.model.objects.encryption import plain_size_bytes
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import DataKey, KeyRing, MasterKey
 from rucket.service.reading import ByteSpan

@@ -7,8 +7,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.encryption import CHUNK_SIZE_BYTES, stream_size_bytes
 from rucket.model.errors import CorruptionError
+from rucket.model.objects.encryption import CHUNK_SIZE_BYTES, stream_size_bytes
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.reading import ByteSpan

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from rucket.model.encryption import (
+from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
+from rucket.model.objects.encryption import (
     CHUNK_SIZE_BYTES,
     decode_encryption_record,
     encode_encryption_record,
 )
-from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
 from rucket.service.encryption.key_ring import DataKey, KeyRing, MasterKey, new_data_key
 from tests.unit.fakes import FakeRandom
 from tests.unit.service.encryption.keys import OBJECT_ID, ring

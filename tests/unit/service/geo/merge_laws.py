@@ -4,8 +4,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rucket.model.records import BucketState
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     Batch,
     Result,
     SentAccessKey,
@@ -15,6 +14,7 @@ from rucket.model.region_messages import (
     SentUser,
     SentVersion,
 )
+from rucket.model.records import BucketState
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in

@@ -3,7 +3,7 @@
 import pytest
 from msgspec import structs
 
-from rucket.model.region_messages import Result
+from rucket.model.messages.region_messages import Result
 from rucket.state.changes import BucketChange
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket

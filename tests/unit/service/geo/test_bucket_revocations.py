@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from rucket.model.configurations import CORS, POLICY
+from rucket.model.buckets.configurations import CORS, POLICY
 from rucket.model.records import Content
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.state.changes import BucketChange

@@ -13,10 +13,10 @@ from contextlib import suppress
 
 import pytest
 
-from rucket.model.configurations import OBJECT_LOCK, POLICY
+from rucket.model.buckets.configurations import OBJECT_LOCK, POLICY
 from rucket.model.errors import S3Error
+from rucket.model.messages.region_messages import SentEntity, SentRemoval, SentVersion
 from rucket.model.records import NULL_VERSION, Retention
-from rucket.model.region_messages import SentEntity, SentRemoval, SentVersion
 from rucket.service.identity import iam, user_administration
 from rucket.service.identity.users import find_requester
 from rucket.state.causality import had_seen

@@ -2,8 +2,8 @@
 
 import pytest
 
+from rucket.model.messages.region_messages import Result
 from rucket.model.records import Content, Move, VersionName
-from rucket.model.region_messages import Result
 from rucket.service.commits import committed
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.move_links import find_dependent_deletions

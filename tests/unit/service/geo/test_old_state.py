@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from rucket.jobs.history import expire_history
-from rucket.model.comparison_messages import Horizon
-from rucket.model.configurations import POLICY
-from rucket.model.imported_ids import IMPORTED, imported_id
+from rucket.model.buckets.configurations import POLICY
+from rucket.model.identifiers.imported_ids import IMPORTED, imported_id
+from rucket.model.messages.comparison_messages import Horizon
+from rucket.model.messages.region_messages import Batch, Result, SentVersion
 from rucket.model.records import AccessKey, User, VersionHistory
-from rucket.model.region_messages import Batch, Result, SentVersion
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, extend_horizon
 from rucket.service.geo.comparison.reports import (

@@ -5,9 +5,9 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from rucket.model.encryption import SSE_C
+from rucket.model.messages.region_messages import Result
+from rucket.model.objects.encryption import SSE_C
 from rucket.model.records import Content, Extent
-from rucket.model.region_messages import Result
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
 from rucket.service.geo.outgoing import OutgoingChanges

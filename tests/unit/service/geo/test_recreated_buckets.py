@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     ACL,
     LIFECYCLE,
     OBJECT_LOCK,

@@ -7,8 +7,8 @@ import pytest
 from msgspec import structs
 
 from rucket.jobs.regions.changes import read_changes
+from rucket.model.messages.region_messages import Result
 from rucket.model.records import Content, Extent, StreamPosition
-from rucket.model.region_messages import Result
 from rucket.ports.log import LogEntry
 from rucket.service.commits import committed
 from rucket.service.geo.incoming import IncomingChanges

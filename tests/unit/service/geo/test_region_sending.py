@@ -7,15 +7,21 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import RegionUnreachableError
+from rucket.model.messages.region_messages import (
+    Batch,
+    BatchResponse,
+    Result,
+    SentVersion,
+    UploadState,
+)
 from rucket.model.records import Content, Extent
-from rucket.model.region_messages import Batch, BatchResponse, Result, SentVersion, UploadState
 from rucket.service.geo.outgoing import LargeVersion
 from rucket.service.geo.sending import PIECE_SIZE_BYTES, send_in_pieces
 from tests.unit.fakes import Node
 from tests.unit.state.applied_log import metadata
 
 if TYPE_CHECKING:
-    from rucket.model.region_messages import UploadRequest
+    from rucket.model.messages.region_messages import UploadRequest
 
 BLOB_ID = bytes(16)
 PIECE_COUNT = 4

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.model.region_messages import PIECE_SIZE_BYTES_MAX, UploadRequest
+from rucket.model.messages.region_messages import PIECE_SIZE_BYTES_MAX, UploadRequest
 from rucket.service.geo.incoming import upload_name
 from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.state.commands import JoinRegions

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import InvalidRequest
-from rucket.model.imported_ids import written_hlc
-from rucket.model.imports import RemoveVersion
+from rucket.model.identifiers.imported_ids import written_hlc
+from rucket.model.objects.imports import RemoveVersion
 from rucket.model.records import AccessKey, Content, User
 from rucket.ports.index import Table
 from rucket.service.admin.bucket_administration import transfer_bucket

@@ -11,7 +11,7 @@ import pytest
 
 from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.model.errors import ConfigurationError, LimitExceeded
-from rucket.model.region_messages import Result
+from rucket.model.messages.region_messages import Result
 from rucket.ports.index import Table
 from rucket.service.geo import restoring
 from rucket.service.geo.incoming import IncomingChanges

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_configuration
-from rucket.model.notifications import NotificationTarget
+from rucket.model.buckets.configurations import PLACEMENT, BucketPlacement, encode_configuration
+from rucket.model.buckets.notifications import NotificationTarget
 from rucket.service.context import HostNames
 from rucket.service.s3.buckets import put_configuration
 from rucket.state.job_controls import read_job_controls

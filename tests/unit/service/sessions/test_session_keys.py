@@ -24,7 +24,7 @@ from tests.unit.fakes import ROOT
 from tests.unit.service.replicating_sites import Site, Sites, settle
 
 if TYPE_CHECKING:
-    from rucket.model.region_messages import Batch, BatchResponse
+    from rucket.model.messages.region_messages import Batch, BatchResponse
     from rucket.service.sessions.issuing import IssuedSession
     from tests.unit.service.sessions.store import Store
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.model.configurations import OBJECT_LOCK
+from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.records import NULL_VERSION, AccessKey, Content, IamUser, Retention, User
 from rucket.ports.index import Table
 from rucket.state.changes import VersionChange

@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from rucket.disk.os_disk import OsDisk
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, DeviceError, RucketError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
 from rucket.store.checkpoints.checkpoint_format import (

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rucket.model.encoding.percent_escapes import unescape
 from rucket.model.errors import InvalidURI
-from rucket.model.percent_escapes import unescape
 from rucket.observe.redaction import redact_target
 from rucket.wire.http.percent_encoding import percent_decode, uri_encode, uri_encode_keys
 from rucket.wire.sigv4.canonical_request import canonical_uri

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.model.crc32c import crc32c
-from rucket.model.replica_messages import CRC, IDS_PER_REQUEST_MAX, encode_batch
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.messages.replica_messages import CRC, IDS_PER_REQUEST_MAX, encode_batch
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from tests.unit.cluster.loopback_cluster import HOST, Node, ServiceLoop, read
 

@@ -7,7 +7,11 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from rucket.model.replication import DestinationBucket, ReplicationDestination, ReplicationRule
+from rucket.model.buckets.replication import (
+    DestinationBucket,
+    ReplicationDestination,
+    ReplicationRule,
+)
 from rucket.ports.http_peer import PeerLostError, PeerResponse
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.model import configurations
-from rucket.model.configurations import (
+from rucket.model.buckets import configurations
+from rucket.model.buckets.configurations import (
     CorsConfiguration,
     CorsRule,
     LifecycleConfiguration,

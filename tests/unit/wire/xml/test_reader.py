@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.checksums import ChecksumAlgorithm
 from rucket.model.errors import MalformedXML, MaxMessageLengthExceeded, S3Error
+from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.wire.xml.reader import (
     CREATE_BUCKET_SIZE_BYTES_MAX,
     CompletedPart,

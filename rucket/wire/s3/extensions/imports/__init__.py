@@ -1,1 +1,1 @@
-"""The operations behind `rucket import objects` (`rucket.model.imports`)."""
+"""The operations behind `rucket import objects` (`rucket.model.objects.imports`)."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import IncompleteBody, InvalidRequest
-from rucket.model.imports import (
+from rucket.model.objects.imports import (
     BATCH_BYTES_MAX,
     CHANGES_MAX,
     MANIFEST_BYTES_MAX,

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from rucket.model.encryption import hides_content
 from rucket.model.errors import InvalidStorageClass, NoSuchUpload, RequestTimeout, S3Error
-from rucket.model.imports import (
+from rucket.model.objects.encryption import hides_content
+from rucket.model.objects.imports import (
     ChangeResult,
     ImportControl,
     RemoveVersion,
     UpdateVersion,
     import_of,
 )
+from rucket.model.objects.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.model.records import Content, Stream
-from rucket.model.storage_classes import DEFAULT_STORAGE_CLASS
 from rucket.ports.tasks import for_each_concurrently
 from rucket.service.authorization.admin_actions import IMPORT_OBJECTS, authorize_admin_action
 from rucket.service.authorization.decision import ChangedKey
@@ -46,7 +46,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.protocol.server_side_encryption import encryption_of_write
 
 if TYPE_CHECKING:
-    from rucket.model.imports import Change, PutVersion
+    from rucket.model.objects.imports import Change, PutVersion
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
-from rucket.model.configurations import OBJECT_LOCK, Tag
+from rucket.model.buckets.configurations import OBJECT_LOCK, Tag
+from rucket.model.encoding.header_values import is_header_value
 from rucket.model.errors import InvalidArgument, InvalidRequest, MetadataTooLarge
-from rucket.model.header_values import is_header_value
-from rucket.model.imported_ids import FOREIGN_ID
-from rucket.model.imports import PutVersion, RemoveVersion
+from rucket.model.identifiers.imported_ids import FOREIGN_ID
 from rucket.model.names import check_object_key
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
+from rucket.model.objects.imports import PutVersion, RemoveVersion
 from rucket.model.records import UNDECODABLE
 from rucket.state.object_lock import COMPLIANCE, GOVERNANCE
 from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
@@ -23,7 +23,7 @@ from rucket.wire.s3.protocol.user_metadata import PREFIX
 if TYPE_CHECKING:
     import msgspec
 
-    from rucket.model.imports import Change
+    from rucket.model.objects.imports import Change
     from rucket.model.records import BucketInfo
 
 T = TypeVar("T")

@@ -6,8 +6,8 @@ import hashlib
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.errors import BadDigest, IncompleteBody
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.records import Checksum, PartSummary, Stream
 from rucket.wire.s3.protocol.checksums import (
     combined_checksum,
@@ -20,7 +20,7 @@ from rucket.wire.s3.protocol.checksums import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.imports import PutVersion
+    from rucket.model.objects.imports import PutVersion
 
 _MD5_ETAG: Final = re.compile(r"([0-9a-f]{32})(?:-([0-9]+))?")
 

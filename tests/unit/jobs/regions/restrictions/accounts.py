@@ -2,7 +2,7 @@
 
 import json
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.service.identity.service_keys import (
     KeyProperties,
     create_service_key,

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 from rucket.jobs.regions.ports import StreamPorts
 from rucket.jobs.regions.restrictions.lane import RestrictionLane
-from rucket.model.configurations import encode_configuration
+from rucket.model.buckets.configurations import encode_configuration
 from rucket.model.errors import AccessDenied, LogPositionLostError, RegionUnreachableError
-from rucket.model.records import Content, StreamPosition
-from rucket.model.region_messages import (
+from rucket.model.messages.region_messages import (
     PROTOCOL_VERSION,
     Batch,
     RegionHandshake,
     decode_message,
     encode_message,
 )
+from rucket.model.records import Content, StreamPosition
 from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, authorize

@@ -6,10 +6,14 @@ import pytest
 from msgspec import structs
 
 from rucket.jobs.regions.restrictions import outbox
-from rucket.model import configurations as documents
-from rucket.model.configurations import BucketPlacement, PublicAccessBlock, encode_configuration
+from rucket.model.buckets import configurations as documents
+from rucket.model.buckets.configurations import (
+    BucketPlacement,
+    PublicAccessBlock,
+    encode_configuration,
+)
 from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress
-from rucket.model.imported_ids import IMPORTED
+from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import Content, Retention
 from rucket.policy.requester import Requester
 from rucket.service.geo.full_sync import FullSync

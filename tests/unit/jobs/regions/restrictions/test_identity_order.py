@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import rucket
-from rucket.model import configurations
+from rucket.model.buckets import configurations
 from rucket.model.errors import AccessDenied, InvalidToken
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide_action
 from rucket.service.sessions.assume_role import Caller, assume_role, get_session_token

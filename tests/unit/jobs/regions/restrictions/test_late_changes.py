@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.model.configurations import ACL, POLICY
+from rucket.model.buckets.configurations import ACL, POLICY
 from rucket.service.identity.iam_commits import commit_writes
 from rucket.state.iam.kinds import GROUP_DISABLED
 from tests.unit.jobs.regions.restrictions.accounts import (

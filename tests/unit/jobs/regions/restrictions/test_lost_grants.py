@@ -8,13 +8,13 @@ import pytest
 from msgspec import structs
 
 from rucket.jobs.history import history_job
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     POLICY,
     PUBLIC_ACCESS_BLOCK,
     PublicAccessBlock,
     encode_configuration,
 )
-from rucket.model.delegation import Delegation
+from rucket.model.buckets.delegation import Delegation
 from rucket.model.errors import RegionUnreachableError
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication

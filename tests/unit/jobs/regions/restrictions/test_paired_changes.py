@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.model.configurations import POLICY
+from rucket.model.buckets.configurations import POLICY
 from rucket.state.grants.pending_grants import pending_grants
 from tests.unit.jobs.regions.restrictions.accounts import ADA, TEAM, USUAL, Account, Reader, listing
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all, public, remove

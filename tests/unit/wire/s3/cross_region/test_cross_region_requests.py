@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_configuration
+from rucket.model.buckets.configurations import PLACEMENT, BucketPlacement, encode_configuration
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.wire.app import make_app

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.model.region_messages import FORWARDED_HEADER
+from rucket.model.messages.region_messages import FORWARDED_HEADER
 from rucket.ports.asgi import PEER_NAME, TLS_VERSION
 from rucket.wire.internode.region_server import RegionsApp
 

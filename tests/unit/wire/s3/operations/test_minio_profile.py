@@ -5,7 +5,7 @@ import json
 import pytest
 
 from rucket.jobs.lifecycle import LifecyclePass
-from rucket.model.compatibility import BucketCompatibility
+from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket

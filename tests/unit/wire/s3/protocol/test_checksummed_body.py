@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.model.checksums import ChecksumAlgorithm
+from rucket.model.objects.checksums import ChecksumAlgorithm
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.upload_memory import MemoryCharge, UploadMemory
 from rucket.wire.s3.protocol.body import (

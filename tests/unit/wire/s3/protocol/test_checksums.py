@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.errors import BadDigest, InvalidRequest, S3Error
+from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.wire.s3.protocol.checksums import (
     check_digest,
     combined_checksum,

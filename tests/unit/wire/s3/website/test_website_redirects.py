@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.model.configurations import (
+from rucket.model.buckets.configurations import (
     IndexDocument,
     Redirect,
     RoutingCondition,

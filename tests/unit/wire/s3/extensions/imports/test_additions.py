@@ -1,6 +1,6 @@
 """After an import has ended, the server adds versions but changes nothing that exists."""
 
-from rucket.model.imports import ADDITIONS, RemoveVersion, UpdateVersion
+from rucket.model.objects.imports import ADDITIONS, RemoveVersion, UpdateVersion
 from tests.support.object_import import DATE_MS, marker, version
 
 

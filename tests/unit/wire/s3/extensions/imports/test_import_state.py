@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from rucket.jobs.lifecycle import LifecyclePass
-from rucket.model.imports import RemoveVersion, UpdateVersion
+from rucket.model.objects.imports import RemoveVersion, UpdateVersion
 from rucket.model.records import Retention
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
-from rucket.model.imports import ImportedPart
+from rucket.model.objects.imports import ImportedPart
 from rucket.model.records import Checksum, Retention
 from rucket.ports.index import Table
 from rucket.service.encryption.object_encryption import ObjectEncryption

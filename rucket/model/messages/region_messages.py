@@ -23,7 +23,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.entities import Entity  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.grant_order import GrantOrder, PendingChanges, PendingSummary  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import (

@@ -11,8 +11,8 @@ Nodes send these requests only from cluster version `GROUPS_VERSION` on.
 The response to ``/copies/groups`` contains one value for each group. If the node holds the same
 fragment number for every blob in the group, the value is that number. If the node holds a replica
 of every blob, the value is -1. Otherwise, the value is `UNCONFIRMED`. A bulk read omits missing,
-damaged and large blobs. `rucket.model.replica_messages` defines IDs and batches. All integers are
-big-endian.
+damaged and large blobs. `rucket.model.messages.replica_messages` defines IDs and batches. All
+integers are big-endian.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import hashlib
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.model.replica_messages import (
+from rucket.model.messages.replica_messages import (
     BATCH_OVERHEAD_BYTES,
     CRC,
     IDS_PER_REQUEST_MAX,

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from rucket.model.holds import Hold
+    from rucket.model.jobs.holds import Hold
 
 
 @dataclass(frozen=True, slots=True)

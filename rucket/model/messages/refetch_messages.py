@@ -1,6 +1,6 @@
 """The messages with which regions check and refetch object data. Performs no I/O.
 
-They travel inside the requests and responses of `rucket.model.comparison_messages`.
+They travel inside the requests and responses of `rucket.model.messages.comparison_messages`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Data types for the PutBucketReplication configuration (see `rucket.model.configurations`).
+"""The configuration of PutBucketReplication (see `rucket.model.buckets.configurations`).
 
 ::
 
@@ -17,8 +17,8 @@ from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
-from rucket.model.configurations import Configuration, Number, Tag
-from rucket.model.delegation import Delegation  # noqa: TC001 - msgspec needs the type
+from rucket.model.buckets.configurations import Configuration, Number, Tag
+from rucket.model.buckets.delegation import Delegation  # noqa: TC001 - msgspec needs the type
 
 REPLICATION = "replication"
 """The key of this configuration in `BucketInfo.configurations`."""

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
-from rucket.model.configurations import Configuration, decode_configuration
+from rucket.model.buckets.configurations import Configuration, decode_configuration
 from rucket.model.errors import CorruptionError, UnknownFormatError
 
 if TYPE_CHECKING:

@@ -1,8 +1,8 @@
 """The messages of the blob link, a persistent connection between two nodes. Performs no I/O.
 
 A client opens the link by upgrading ``GET /copies/link`` to `PROTOCOL`. Both sides then exchange
-messages in frames (`rucket.model.link_frames`). A bulk connection carries the same messages without
-frames (`rucket.model.bulk_handshake`).
+messages in frames (`rucket.model.messages.link_frames`). A bulk connection carries the same
+messages without frames (`rucket.model.messages.bulk_handshake`).
 
 ::
 
@@ -22,10 +22,10 @@ from typing import Annotated, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from rucket.model.link_frames import Lane
+from rucket.model.messages.link_frames import Lane
+from rucket.model.messages.replica_messages import PATH, READ_SIZE_BYTES_MAX, MalformedMessageError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import UNDECODABLE
-from rucket.model.replica_messages import PATH, READ_SIZE_BYTES_MAX, MalformedMessageError
 
 T = TypeVar("T")
 
@@ -59,8 +59,8 @@ class _Header(msgspec.Struct, array_like=True, frozen=True):
 class Ping(_Header, frozen=True, tag=1):
     """Requests a reply without a body.
 
-    The reply's `size_bytes` is the server's free space (`rucket.model.node_space`) plus 1, or 0 if
-    the server does not report it.
+    The reply's `size_bytes` is the server's free space (`rucket.model.messages.node_space`) plus 1,
+    or 0 if the server does not report it.
     """
 
     call: int
@@ -69,7 +69,8 @@ class Ping(_Header, frozen=True, tag=1):
 class StoreBatch(_Header, frozen=True, tag=2):
     """Asks the server to store a batch of blobs durably.
 
-    The message body contains the blobs, encoded by `rucket.model.replica_messages.encode_batch`.
+    The message body contains the blobs, encoded by
+    `rucket.model.messages.replica_messages.encode_batch`.
     """
 
     call: int

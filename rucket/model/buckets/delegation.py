@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.model.configurations import Configuration
+from rucket.model.buckets.configurations import Configuration
 
 StoredPolicies = tuple[tuple[str, bytes], ...]
 """The name and the document of each policy."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from rucket.model.configurations import Configuration
+from rucket.model.buckets.configurations import Configuration
 from rucket.model.records import Record
 
 NOTIFICATION: Final = "notification"

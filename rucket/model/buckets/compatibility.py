@@ -9,7 +9,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.configurations import Configuration, encode_configuration, find_configuration
+from rucket.model.buckets.configurations import (
+    Configuration,
+    encode_configuration,
+    find_configuration,
+)
 from rucket.model.feature_versions import COMPATIBILITY_VERSION
 
 if TYPE_CHECKING:

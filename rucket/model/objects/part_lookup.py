@@ -10,7 +10,7 @@ from __future__ import annotations
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rucket.model.weighted_cache import WeightedCache
+from rucket.model.algorithms.weighted_cache import WeightedCache
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

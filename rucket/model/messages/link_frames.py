@@ -15,8 +15,8 @@ import struct
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.raw_buffers import uninitialized
-from rucket.model.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
+from rucket.model.encoding.raw_buffers import uninitialized
+from rucket.model.messages.replica_messages import BATCH_SIZE_BYTES_MAX, MalformedMessageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -5,8 +5,8 @@
     POST  /regions/keys      KeyRequest          KeyReply
     POST  /regions/writes    ConditionalWrite    WriteDecision
 
-The encoding is described in `rucket.model.region_messages`. A region that runs an earlier release
-responds to both requests with 404, but replication still works.
+The encoding is described in `rucket.model.messages.region_messages`. A region that runs an earlier
+release responds to both requests with 404, but replication still works.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from typing import Annotated, Final
 
 import msgspec
 
-from rucket.model.notifications import EventOrigin  # noqa: TC001 -- msgspec reads annotations
-from rucket.model.records import Record, VersionName
-from rucket.model.region_messages import (  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.buckets.notifications import EventOrigin  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.messages.region_messages import (  # noqa: TC001 -- msgspec reads annotations
     Batch,
     Result,
     SentVersion,
 )
+from rucket.model.records import Record, VersionName
 
 OBJECTS_PER_REQUEST_MAX: Final = 200
 

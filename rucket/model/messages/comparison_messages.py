@@ -5,19 +5,19 @@
     POST  /regions/compare    StatusQuery    PeerStatus
                               RangeDigest    RangeReply
                               Offer          Verdicts
-                              DataRead       DataReply (`rucket.model.refetch_messages`)
+                              DataRead       DataReply (`rucket.model.messages.refetch_messages`)
 
 None of these requests changes the receiving region. Repairs use the `Batch` of
-`rucket.model.region_messages`, which also defines the framing.
+`rucket.model.messages.region_messages`, which also defines the framing.
 """
 
 from __future__ import annotations
 
 import enum
 
+from rucket.model.messages.refetch_messages import DataRead, DataReply, DataStatus  # noqa: TC001 -- as below
+from rucket.model.messages.region_messages import Batch  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import Hlc, Record
-from rucket.model.refetch_messages import DataRead, DataReply, DataStatus  # noqa: TC001 -- as below
-from rucket.model.region_messages import Batch  # noqa: TC001 -- msgspec reads annotations
 
 
 @enum.unique

@@ -13,8 +13,8 @@ import struct
 from itertools import compress
 from typing import TYPE_CHECKING, Final
 
+from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.model.replica_messages import MalformedMessageError
 
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence

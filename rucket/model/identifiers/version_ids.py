@@ -13,7 +13,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import InvalidArgument
-from rucket.model.imported_ids import IMPORTED_ID_BYTES_MIN, foreign_id_of
+from rucket.model.identifiers.imported_ids import IMPORTED_ID_BYTES_MIN, foreign_id_of
 from rucket.model.records import NULL_VERSION, VersionName
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """The HTTP upgrade that opens a bulk connection. Performs no I/O.
 
-A bulk connection carries the messages of the blob link (`rucket.model.link_messages`) in large
-records (`rucket.net.cluster.bulk_records`).
+A bulk connection carries the messages of the blob link (`rucket.model.messages.link_messages`) in
+large records (`rucket.net.cluster.bulk_records`).
 
 ::
 
@@ -21,7 +21,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.replica_messages import PATH, MalformedMessageError
+from rucket.model.messages.replica_messages import PATH, MalformedMessageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

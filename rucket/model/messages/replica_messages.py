@@ -27,7 +27,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.crc32c import crc32c
+from rucket.model.encoding.crc32c import crc32c
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 
 if TYPE_CHECKING:

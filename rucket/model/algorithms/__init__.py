@@ -1,0 +1,1 @@
+"""General-purpose queues, caches and estimators."""

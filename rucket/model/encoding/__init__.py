@@ -1,0 +1,1 @@
+"""Parsers and encoders of addresses, dates, checksums and other small values."""

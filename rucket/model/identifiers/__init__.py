@@ -1,0 +1,1 @@
+"""The formats of IDs, and the information that they carry."""

@@ -1,0 +1,1 @@
+"""The plans, progress and holds of background jobs."""

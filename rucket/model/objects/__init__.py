@@ -1,0 +1,1 @@
+"""The checksums, encryption, parts and storage classes of objects, and their import."""

@@ -1,4 +1,5 @@
-"""Only `revise_version` in `rucket/state/version_removal.py` removes a version or weakens its lock.
+"""Only `revise_version` in `state/versions/version_removal.py` removes a version or weakens its
+lock.
 
 The check is syntactic. If it fails on your change, call `revise_version` and state your grounds.
 """
@@ -14,16 +15,16 @@ import pytest
 _PACKAGE = Path(__file__).parents[1] / "rucket"
 _ROW_WRITERS = frozenset({"put", "delete", "delete_range"})
 _VERSION_TABLE = re.compile(r"Table\.(OBJECTS|OBJECT_VERSIONS|NULL_VERSIONS)\b")
-_ROWS = "state/object_versions.py"
+_ROWS = "state/versions/object_versions.py"
 
 _CALLERS = {
-    "remove_version": {"state/version_removal.py:revise_version"},
-    "overwrite_current": {"state/version_removal.py:revise_version"},
+    "remove_version": {"state/versions/version_removal.py:revise_version"},
+    "overwrite_current": {"state/versions/version_removal.py:revise_version"},
     "rewrite_version": {
-        "state/version_removal.py:revise_version",
+        "state/versions/version_removal.py:revise_version",
         f"{_ROWS}:replace_metadata",  # It asserts that the lock is unchanged.
     },
-    "put_newest": {"state/version_removal.py:write_newest", f"{_ROWS}:insert_version"},
+    "put_newest": {"state/versions/version_removal.py:write_newest", f"{_ROWS}:insert_version"},
     "_remove_noncurrent": {f"{_ROWS}:remove_version"},
 }
 """The functions that remove or overwrite the row of a version, and their only callers."""
@@ -86,7 +87,7 @@ def test_no_other_code_removes_or_unlocks_a_version():
     [
         "remove_version(transaction, bucket_id, key, found)",
         "object_versions.rewrite_version(transaction, bucket_id, key, changed, content)",
-        "from rucket.state.object_versions import remove_version as drop",
+        "from rucket.state.versions.object_versions import remove_version as drop",
         "partial(put_newest, transaction)",
         "transaction.delete(Table.OBJECTS, row_key)",
         "rows.delete_range(Table.OBJECT_VERSIONS, start, stop)",

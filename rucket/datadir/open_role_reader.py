@@ -5,7 +5,7 @@ from __future__ import annotations
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.service.identity.open_roles import find_open_roles
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 

@@ -9,7 +9,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.objects.imports import IMPORT, is_importing
 from rucket.observe.quota_metrics import QuotaReading
-from rucket.state.bucket_scan import buckets_with
+from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.quotas import usage_of
 from rucket.state.rows import find_statistics
 from rucket.store.index.sqlite_index import SqliteIndexReader

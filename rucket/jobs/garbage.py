@@ -358,7 +358,7 @@ async def _abandon(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
 
 
 async def process_deferred_deletions(context: ServiceContext) -> int:
-    """Commits a batch of deferred deletions (`rucket.state.deferred_deletions`).
+    """Commits a batch of deferred deletions (`rucket.state.versions.deferred_deletions`).
 
     Returns:
         1 if any deletions were processed, in which case more may remain. Otherwise 0.

@@ -14,8 +14,8 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.grant_order import lost_grant_holds
 from rucket.service.geo.watermarks import replicated_by_all
-from rucket.state.causality import deletion_hlc
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
+from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import (
     CONFLICT,
     TOMBSTONE,
@@ -25,7 +25,7 @@ from rucket.state.rows import (
     key_of_upload_row,
     prefix_end,
 )
-from rucket.state.tombstones import decode_history_key
+from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -1,7 +1,7 @@
 """Key rotation, which rewraps data keys with the active master key.
 
 The job runs on the leader. It first counts any rows that predate the state machine's counters
-(`rucket.state.master_key_usage`). It then scans the rows in batches, and commits a conditional
+(`rucket.state.keys.master_key_usage`). It then scans the rows in batches, and commits a conditional
 command for each data key that is wrapped with a previous master key. No object data is read.
 
 A pass can miss a row that moves behind its cursor, so passes repeat until the counters of the
@@ -32,14 +32,14 @@ from rucket.service.commits import new_commit_id
 from rucket.state.commands import CountMasterKeyUsage, RewrapConflict, RewrapDataKey
 from rucket.state.inspection.row_contents import decode_row
 from rucket.state.inspection.row_scan import read_rows
-from rucket.state.master_key_usage import (
+from rucket.state.keys.master_key_usage import (
     ENCRYPTED_TABLES,
     KeyUsage,
     count_next_rows,
     counted_tables,
     key_usage,
 )
-from rucket.state.master_keys import KeyState, key_state, master_keys
+from rucket.state.keys.master_keys import KeyState, key_state, master_keys
 from rucket.state.outcomes import Committed
 from rucket.state.rows import CONTENT
 

@@ -66,8 +66,8 @@ from rucket.service.s3.lifecycle_rules import (
 from rucket.service.s3.upload_listing import UploadQuery, last_activities_ms, list_uploads
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import ExaminedVersion
-from rucket.state.object_versions import VERSIONING_ENABLED, name_of
-from rucket.state.revisions import revision_of
+from rucket.state.versions.object_versions import VERSIONING_ENABLED, name_of
+from rucket.state.versions.revisions import revision_of
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:

@@ -1,8 +1,8 @@
 """Performs the actions that a lifecycle pass has found to be due.
 
 An action runs only if nothing holds it (`rucket.jobs.lifecycle_holds`), and only if the
-rules and the version are still as the pass saw them (`rucket.state.expirations`). That check is
-repeated in the state machine, unless the cluster version is too old for it.
+rules and the version are still as the pass saw them (`rucket.state.versions.expirations`). That
+check is repeated in the state machine, unless the cluster version is too old for it.
 """
 
 from __future__ import annotations
@@ -31,8 +31,13 @@ from rucket.state.commands import (
     ExaminedRules,
     Expiration,
 )
-from rucket.state.expirations import marker_needs_id, rules_digest, rules_hold, version_holds
-from rucket.state.revisions import revision_condition
+from rucket.state.versions.expirations import (
+    marker_needs_id,
+    rules_digest,
+    rules_hold,
+    version_holds,
+)
+from rucket.state.versions.revisions import revision_condition
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -16,11 +16,11 @@ from rucket.ports.index import Table, read_ahead
 from rucket.service.database_holds import database_hold
 from rucket.service.geo.compatibility.key_histories import may_have_unseen_version
 from rucket.service.geo.old_state import undecided_hold
-from rucket.state.causality import deletion_hlc
 from rucket.state.inspection.recount import all_rows
-from rucket.state.object_versions import name_of
+from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import TOMBSTONE
-from rucket.state.tombstones import decode_history_key, history_key
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import decode_history_key, history_key
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

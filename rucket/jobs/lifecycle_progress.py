@@ -18,9 +18,9 @@ from rucket.model.records import Record
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.expirations import rules_digest
 from rucket.state.rows import Codec
 from rucket.state.rules.stream_rules import stream_note
+from rucket.state.versions.expirations import rules_digest
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

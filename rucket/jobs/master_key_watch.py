@@ -20,8 +20,8 @@ from rucket.service.admin.master_keys import confirmed_state
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeclareMasterKeys
-from rucket.state.master_key_usage import key_usage
-from rucket.state.master_keys import (
+from rucket.state.keys.master_key_usage import key_usage
+from rucket.state.keys.master_keys import (
     STANDALONE,
     KeyState,
     after_declaration,

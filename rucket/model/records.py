@@ -262,7 +262,7 @@ class BucketState(Record, frozen=True):
         versioning_hlc: the time of the last change to the versioning state.
         changed: the time at which each configuration was last changed or deleted.
         removed: for each owner, when that owner's bucket with this name was last deleted.
-        last_access_settings: see `rucket.state.last_access_settings`.
+        last_access_settings: see `rucket.state.buckets.last_access_settings`.
     """
 
     name: str
@@ -275,7 +275,8 @@ class BucketState(Record, frozen=True):
 
 
 class QuotaCounters(Record, frozen=True):
-    """The state used by `apply` to enforce a bucket's quota (`rucket.state.quota_counters`).
+    """The state used by `apply` to enforce a bucket's quota
+    (`rucket.state.buckets.quota_counters`).
 
     Attributes:
         max_bytes, max_objects: a copy of the limits in the bucket's quota document.

@@ -25,12 +25,12 @@ from rucket.ports.index import Table
 from rucket.recovery.report import Area
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
+from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.inspection.recount import recount_quota
 from rucket.state.inspection.row_contents import extents_of, read_full_row, row_problems
 from rucket.state.inspection.row_scan import read_rows
-from rucket.state.master_key_usage import key_usage
+from rucket.state.keys.master_key_usage import key_usage
 from rucket.state.rows import applied_position
-from rucket.state.service_keys import SERVICE_KEY
 
 if TYPE_CHECKING:
     from rucket.ports.index import IndexReader, Snapshot

@@ -22,8 +22,8 @@ from rucket.state.commands import (
     MergeVersion,
     PutObject,
 )
-from rucket.state.master_key_usage import master_key_of
-from rucket.state.master_keys import accepts_key, master_keys
+from rucket.state.keys.master_key_usage import master_key_of
+from rucket.state.keys.master_keys import accepts_key, master_keys
 from rucket.state.rules.encryption_rules import INACTIVE_KEY, encryption_record_of
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from rucket.model.errors import OperatingError, S3Error
 from rucket.ports.index import Table
 from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quorum
 from rucket.service.sessions.shared_work import SharedWork
-from rucket.state.master_keys import keys_only_on_peers
+from rucket.state.keys.master_keys import keys_only_on_peers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -15,8 +15,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.state import set_aside, tombstones
-from rucket.state.authorization_epoch import WATCHED_TABLES, advance_epoch
+from rucket.state import set_aside
+from rucket.state.access.authorization_epoch import WATCHED_TABLES, advance_epoch
 from rucket.state.batched_rows import BatchedRows
 from rucket.state.commands import (
     AbandonBlobs,
@@ -74,12 +74,11 @@ from rucket.state.commands import (
     decode_envelope,
     enclosed_command,
 )
-from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.delivery.audit_outbox import store_record
 from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS
 from rucket.state.grants.ordering import reports_progress, update_pending_grants
-from rucket.state.master_key_usage import count_changes, counted_tables
+from rucket.state.keys.master_key_usage import count_changes, counted_tables
 from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (
@@ -100,6 +99,8 @@ from rucket.state.rules import (
     version_merging,
 )
 from rucket.state.rules.abandoned_blobs import abandon_blobs, late_commit_refusal
+from rucket.state.versions import tombstones
+from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS, Removal
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -13,7 +13,6 @@ import msgspec
 
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
-from rucket.state.causality import is_newer
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     ChangeImport,
@@ -39,12 +38,9 @@ from rucket.state.commands import (
     PutUser,
     RenameObject,
 )
-from rucket.state.expirations import marker_name
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
-from rucket.state.lock_history import has_locks
-from rucket.state.moves import move_of_rename
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import RegisterKind, find_register
+from rucket.state.regions.causality import is_newer
+from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import (
     OBJECT,
     find_object_with_content,
@@ -54,14 +50,18 @@ from rucket.state.rows import (
 )
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.rules.user_commands import needs_resend
-from rucket.state.tombstones import defeats_deletion, find_conflict, find_tombstone
+from rucket.state.versions.expirations import marker_name
+from rucket.state.versions.lock_history import has_locks
+from rucket.state.versions.moves import move_of_rename
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import defeats_deletion, find_conflict, find_tombstone
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
     from rucket.model.records import BucketState, Move, Record, Tombstone, VersionHistory
     from rucket.ports.index import Snapshot
     from rucket.state.commands import Command
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
 
 _VERSIONS_SCANNED_MAX = 1000
 """The maximum number of versions to search per key when looking for a change.
@@ -76,7 +76,7 @@ class VersionChange(msgspec.Struct, frozen=True):
     Attributes:
         version: The version, or None for the version that was modified at `changed_hlc`.
         former_names: The keys and versions that the object had before it was renamed or moved
-            (`rucket.state.moves`).
+            (`rucket.state.versions.moves`).
         is_rename: Whether the same command removed the version under its former name.
         move: Set if the version is the delete marker that completes a move.
         acl: The new ACL, if the log shows that the change has set one.

@@ -83,7 +83,8 @@ class DeleteCondition(Record, frozen=True):
 
 
 class ExaminedRules(Record, frozen=True):
-    """The bucket settings on which a lifecycle action is based (`rucket.state.expirations`).
+    """The bucket settings on which a lifecycle action is based
+    (`rucket.state.versions.expirations`).
 
     Attributes:
         deadline_ms: The latest log time for the action, or 0. Other regions may change the
@@ -99,7 +100,7 @@ class ExaminedVersion(Record, frozen=True):
     """The state of a version on which a lifecycle action is based.
 
     Attributes:
-        revision: See `rucket.state.revisions`.
+        revision: See `rucket.state.versions.revisions`.
         newer: A newer version that must still exist, or None if this version must be the newest.
         keep_count: The number of newer noncurrent versions that must exist.
     """
@@ -163,10 +164,10 @@ class PutObject(Record, frozen=True, tag=3):
     is rejected and the gateway retries.
 
     If `authorization_epoch` is not 0, the command is rejected unless that epoch is still current
-    (`rucket.state.authorization_epoch`). The field requires cluster version 5.
+    (`rucket.state.access.authorization_epoch`). The field requires cluster version 5.
 
     `moved_from` is the former name of a moved object that keeps its stored bytes
-    (`rucket.state.moves`). The field requires cluster version 7.
+    (`rucket.state.versions.moves`). The field requires cluster version 7.
     """
 
     commit_id: Id
@@ -781,7 +782,7 @@ class AbandonBlobs(Record, frozen=True, tag=37):
 
 
 class PutEntities(Record, frozen=True, tag=38):
-    """Writes or deletes replicated entities atomically (`rucket.state.entities`)."""
+    """Writes or deletes replicated entities atomically (`rucket.state.regions.entities`)."""
 
     commit_id: Id
     writes: tuple[EntityWrite, ...]
@@ -830,7 +831,7 @@ class DeleteIamUser(Record, frozen=True, tag=43):
 
 
 class DeclareMasterKeys(Record, frozen=True, tag=45):
-    """Declares a node's master keys (`rucket.state.master_keys`). Requires cluster version 6.
+    """Declares a node's master keys (`rucket.state.keys.master_keys`). Requires cluster version 6.
 
     Attributes:
         node: The name of the node, or an empty string for a standalone server.
@@ -847,7 +848,7 @@ class DeclareMasterKeys(Record, frozen=True, tag=45):
 
 
 class CountMasterKeyUsage(Record, frozen=True, tag=46):
-    """Extends the counters of `rucket.state.master_key_usage`. Requires cluster version 6.
+    """Extends the counters of `rucket.state.keys.master_key_usage`. Requires cluster version 6.
 
     The command applies only if `position` is the first uncounted row. If `position` is None and
     all rows have been counted, the counters are discarded so that counting starts again.
@@ -958,7 +959,7 @@ _encoder = msgspec.msgpack.Encoder()
 _decode = msgspec.msgpack.Decoder(Command | Envelope).decode
 _decoders: dict[int, Callable[[memoryview], Command | Envelope]] = {1: _decode, 2: _decode}
 """The decoder for each `format_version`. Versions 1 and 2 have the same encoding, but handle large
-deletions differently (`rucket.state.deferred_deletions`).
+deletions differently (`rucket.state.versions.deferred_deletions`).
 """
 
 _newest_tag = max(kind.__struct_config__.tag for kind in get_args(Command | Envelope))

@@ -11,7 +11,7 @@ from rucket.ports.index import Transaction
 from rucket.state.apply import apply_command
 from rucket.state.batched_rows import BatchedRows
 from rucket.state.commands import decode_command
-from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
+from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS, Removal
 
 if TYPE_CHECKING:
     from rucket.ports.index import FullRow, Row, Snapshot, Table

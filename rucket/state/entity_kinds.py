@@ -13,16 +13,16 @@ from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.objects.imports import IMPORT
 from rucket.ports.index import Table
-from rucket.state.bucket_scan import buckets_with
-from rucket.state.entities import kind_prefix
+from rucket.state.buckets.bucket_scan import buckets_with
+from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
+from rucket.state.credentials.key_uses import KEY_USE, KeyUseView
+from rucket.state.credentials.service_keys import SERVICE_KEY, SERVICE_KEY_KINDS, ServiceKeyView
+from rucket.state.credentials.session_kinds import SESSION_KINDS
 from rucket.state.iam.kinds import RECORD_KINDS
 from rucket.state.iam.record_view import RecordView
 from rucket.state.iam.user_facts import USER_KINDS
-from rucket.state.key_uses import KEY_USE, KeyUseView
-from rucket.state.last_access_settings import LAST_ACCESS_SETTING
+from rucket.state.regions.entities import kind_prefix
 from rucket.state.rows import prefix_end
-from rucket.state.service_keys import SERVICE_KEY, SERVICE_KEY_KINDS, ServiceKeyView
-from rucket.state.session_kinds import SESSION_KINDS
 from rucket.state.users.user_view import UserView
 
 if TYPE_CHECKING:
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import Entity, EntityKey, EntityWrite
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.entities import EntityKind
     from rucket.state.outcomes import Rejected
+    from rucket.state.regions.entities import EntityKind
 
 
 class View(Protocol):

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.errors import QuotaExceeded
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table
-from rucket.state.object_versions import VERSIONING_ENABLED, find_version
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import PART, find_object, part_row_key
+from rucket.state.versions.object_versions import VERSIONING_ENABLED, find_version
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics

@@ -25,13 +25,13 @@
 | REGION_NODES      | name                                     | ClusterNode                   |
 | STREAMS           | ordered(name)                            | StreamPosition               |
 |                   | ordered(name), a key                     | the value of the note        |
-| TOMBSTONES        | see `rucket.state.tombstones`            | Tombstone                    |
+| TOMBSTONES        | see versions/tombstones.py               | Tombstone                    |
 | CONFLICTS         | same as TOMBSTONES                       | Conflict                     |
-| REGISTERS         | see `rucket.state.registers`             | Register                     |
-| ENTITIES          | see `rucket.state.entities`              | Entity                       |
+| REGISTERS         | see regions/registers.py                 | Register                     |
+| ENTITIES          | see regions/entities.py                  | Entity                       |
 | SET_ASIDE_EVENTS  | see `rucket.state.set_aside`             | see that module              |
 | IAM_LINKS         | see `rucket.state.iam.links`             | see `rucket.state.iam.links` |
-| VERSION_ALIASES   | see `rucket.state.version_aliases`       | empty                        |
+| VERSION_ALIASES   | see versions/version_aliases.py          | empty                        |
 
 Numbers in keys are big-endian, so they sort in byte order. Bucket IDs are u64 and part numbers are
 u16. ~hlc is 2^64-1 minus the timestamp, so the newest version sorts first.

@@ -24,9 +24,9 @@ from rucket.state.commands import (
     PutEntities,
     PutUser,
 )
+from rucket.state.credentials.service_keys import OWNED_KEY
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.kinds import RECORD
-from rucket.state.service_keys import OWNED_KEY
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite

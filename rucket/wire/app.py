@@ -40,7 +40,7 @@ from rucket.service.overload.administrators import is_administrator
 from rucket.service.overload.admission_queue import AdmissionQueue
 from rucket.service.s3.buckets import check_expected_owner
 from rucket.service.upload_memory import MemoryCharge
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rows import find_bucket
 from rucket.wire.admin import api as admin
 from rucket.wire.admin.monitoring import PATHS_WITHOUT_QUORUM, try_to_catch_up

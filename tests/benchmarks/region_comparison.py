@@ -24,8 +24,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.state.commands import CreateBucket
-from rucket.state.object_versions import name_of
 from rucket.state.rows import CONTENT, OBJECT, object_row_key, version_row_key
+from rucket.state.versions.object_versions import name_of
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.unit.jobs.compared_regions import Deployment
 

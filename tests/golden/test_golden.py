@@ -20,8 +20,8 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.objects.encryption import EncryptionRecord, decode_encryption_record
 from rucket.state import rows
 from rucket.state.commands import Command, decode_command, decode_envelope, encode_command
-from rucket.state.entities import ENTITY
 from rucket.state.outcomes import decode_outcome, encode_outcome
+from rucket.state.regions.entities import ENTITY
 from rucket.store.blobs.blob_file_format import decode_checksums, decode_footer
 from rucket.store.blobs.packed.relocation_map_format import decode_relocation_map
 from rucket.store.blobs.packed.segment_format import decode_record_header, decode_segment_header

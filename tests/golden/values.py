@@ -73,7 +73,7 @@ from rucket.service.bucket_replication.notes import (
     FailureKey,
     PendingComparison,
 )
-from rucket.state import entities, rows
+from rucket.state import rows
 from rucket.state.commands import (
     COMMAND_FORMAT_VERSION,
     AbandonBlobs,
@@ -139,8 +139,8 @@ from rucket.state.commands import (
 )
 from rucket.state.delivery.notification_streams import BUCKET_RULES, BucketRules
 from rucket.state.iam.user_facts import INLINE_POLICY
-from rucket.state.master_key_usage import KEY_USAGE, KeyUsage
-from rucket.state.master_keys import DECLARED_KEYS, MasterKeys
+from rucket.state.keys.master_key_usage import KEY_USAGE, KeyUsage
+from rucket.state.keys.master_keys import DECLARED_KEYS, MasterKeys
 from rucket.state.outcomes import (
     Committed,
     Conflicted,
@@ -151,6 +151,7 @@ from rucket.state.outcomes import (
     encode_outcome_row,
     noop_row,
 )
+from rucket.state.regions import entities
 from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
 from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, backup_name_at

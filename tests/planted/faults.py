@@ -141,7 +141,7 @@ def write_refusal(condition, current, key):
     PlantedFault(
         "open lock",
         "Versions are deleted whose retention isn't over.",
-        "state/object_lock.py",
+        "state/versions/object_lock.py",
         """
 _decide = removal_refusal
 

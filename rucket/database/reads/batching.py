@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.model.errors import CorruptionError, OverloadedError
 from rucket.ports.database import KeyRange, stored_key
 from rucket.ports.index import Table
-from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH, decode_epoch_row
+from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH, decode_epoch_row
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

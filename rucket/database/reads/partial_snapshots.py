@@ -8,7 +8,7 @@ from typing_extensions import override
 
 from rucket.ports.database import KeyRange, stored_key
 from rucket.ports.index import SMALL_TABLES, PreloadingSnapshot, ReadSnapshot, Table
-from rucket.state.authorization_epoch import is_covered_by_epoch
+from rucket.state.access.authorization_epoch import is_covered_by_epoch
 from rucket.state.entity_kinds import KINDS
 from rucket.state.rows import APPLIED
 

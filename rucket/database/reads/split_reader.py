@@ -23,7 +23,7 @@ from rucket.database.reads.partial_snapshots import FetchedSnapshot, LocalSnapsh
 from rucket.database.reads.remote_reader import RemoteIndexReader
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.index import IndexReader
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:

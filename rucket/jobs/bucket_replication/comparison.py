@@ -38,8 +38,8 @@ from rucket.service.bucket_replication.targets import (
 )
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import StreamNote
-from rucket.state.object_versions import name_of
 from rucket.state.rows import find_bucket, prefix_end
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

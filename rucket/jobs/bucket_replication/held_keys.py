@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import HELD_KEYS_VERSION
 from rucket.state.cluster_version import cluster_version
-from rucket.state.object_versions import find_version
-from rucket.state.returned_versions import returned_versions
+from rucket.state.regions.returned_versions import returned_versions
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange

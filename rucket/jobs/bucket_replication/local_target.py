@@ -51,12 +51,12 @@ from rucket.service.s3.new_objects import (
 )
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.versions import change_object, commit_to_bucket
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.commands import ObjectChanges, PutObject
-from rucket.state.object_lock import NO_RETENTION, is_stricter
-from rucket.state.object_versions import VERSIONING_ENABLED, find_version, name_of
 from rucket.state.outcomes import Committed
-from rucket.state.placement import placement_group
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.versions.object_lock import NO_RETENTION, is_stricter
+from rucket.state.versions.object_versions import VERSIONING_ENABLED, find_version, name_of
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
     from rucket.service.context import ServiceContext
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
 
 _ATTEMPTS_MAX = 5
 

@@ -13,7 +13,6 @@ from rucket.model.buckets import replication
 from rucket.model.identifiers.commit_ids import is_unreplicated_id
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     ChangeImport,
@@ -27,7 +26,7 @@ from rucket.state.commands import (
     PutObject,
     decode_command,
 )
-from rucket.state.object_versions import name_of
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.rows import (
     find_object,
     name_of_version_row,
@@ -36,6 +35,7 @@ from rucket.state.rows import (
     versions_prefix,
 )
 from rucket.state.rules.stream_rules import is_stream_command
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

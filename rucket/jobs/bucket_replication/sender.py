@@ -27,9 +27,9 @@ from rucket.service.bucket_replication.targets import (
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
 from rucket.state.rules.stream_rules import stream_note
+from rucket.state.versions.object_versions import find_version, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

@@ -44,8 +44,8 @@ from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.service.geo.unrecorded_changes import record_deleted_keys
 from rucket.service.suspect_blobs import supports_refetch
 from rucket.state.cluster_version import cluster_version
-from rucket.state.restore_notes import may_have_unrecorded_changes
-from rucket.state.returned_versions import returned_versions
+from rucket.state.regions.restore_notes import may_have_unrecorded_changes
+from rucket.state.regions.returned_versions import returned_versions
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
 

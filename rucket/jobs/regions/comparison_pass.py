@@ -46,7 +46,6 @@ from rucket.service.geo.moves import MoveOrder
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.service.geo.unrecorded_changes import record_attributes
-from rucket.state.causality import deletion_hlc, newest_timestamp
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -57,7 +56,8 @@ from rucket.state.changes import (
     find_changed_versions,
 )
 from rucket.state.entity_kinds import KINDS
-from rucket.state.restore_notes import may_have_unrecorded_changes
+from rucket.state.regions.causality import deletion_hlc, newest_timestamp
+from rucket.state.regions.restore_notes import may_have_unrecorded_changes
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:

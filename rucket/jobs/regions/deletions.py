@@ -32,10 +32,10 @@ from rucket.service.geo.move_links import find_dependent_deletions
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.commands import DeleteObject, decode_command
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
 from rucket.state.rules.stream_rules import stream_note, stream_position
-from rucket.state.tombstones import decode_history_key
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -31,9 +31,9 @@ from rucket.service.geo.pending import (
 from rucket.service.geo.sending import pieces_of
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import StreamNote
-from rucket.state.lock_history import has_locks
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
+from rucket.state.versions.lock_history import has_locks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence

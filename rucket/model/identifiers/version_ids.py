@@ -2,7 +2,7 @@
 
 Versions are indexed by timestamp, so a version ID resolves with a single lookup. Together, the
 timestamp and the ID take 24 bytes, which are encoded as 32 URL-safe base64 characters. The first
-character is a letter. Imported versions keep their IDs (`rucket.state.version_aliases`).
+character is a letter. Imported versions keep their IDs (`rucket.state.versions.version_aliases`).
 """
 
 from __future__ import annotations

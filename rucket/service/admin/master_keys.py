@@ -12,8 +12,8 @@ import msgspec
 from rucket.model.feature_versions import MASTER_KEYS_VERSION
 from rucket.model.records import NodeState
 from rucket.state.cluster_version import cluster_version
-from rucket.state.master_key_usage import key_usage
-from rucket.state.master_keys import STANDALONE, KeyState, key_state, master_keys, needed_keys
+from rucket.state.keys.master_key_usage import key_usage
+from rucket.state.keys.master_keys import STANDALONE, KeyState, key_state, master_keys, needed_keys
 from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:

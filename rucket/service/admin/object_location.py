@@ -10,14 +10,14 @@ from rucket.model.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
 from rucket.model.names import BlobId
 from rucket.service.admin.cluster_administration import cluster_of
 from rucket.service.s3.version_lookup import look_up_version
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import LocatedBlob
     from rucket.ports.index import Snapshot
     from rucket.service.context import GatewayContext
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
 
 LOCATED_MAX: Final = 100
 """The maximum number of blobs to locate. Locating a blob requires a query to every node."""

@@ -20,13 +20,13 @@ from rucket.service.bucket_replication.notes import (
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
-from rucket.state.object_versions import name_of
 from rucket.state.rules.stream_rules import (
     stream_note,
     stream_notes,
     stream_position,
     stream_positions,
 )
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -35,8 +35,8 @@ from rucket.service.s3.new_objects import (
 )
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
-from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

@@ -18,12 +18,12 @@ from rucket.service.identity.policy_versions import version_writes
 from rucket.service.identity.principals import find_policy_id
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.user_administration import commit_access_key
-from rucket.state.entities import find_entity
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.iam import kinds, user_facts
 from rucket.state.iam.kinds import PolicyVersion, RecordType, is_built_in
 from rucket.state.iam.lookups import find_by_name
+from rucket.state.regions.entities import find_entity
 from rucket.state.rows import find_access_key
-from rucket.state.service_keys import find_service_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -122,7 +122,7 @@ def _before_revival(snapshot: Snapshot, state: BucketState) -> BucketState:
     """Dates a restored bucket back to its deletion, so that only a live version restores it here.
 
     The settings that the sender carried over keep the bucket's timestamp, which identifies them
-    (`rucket.state.last_access_settings`).
+    (`rucket.state.buckets.last_access_settings`).
     """
     hlc = last_deleted_hlc(snapshot, state)
     changed = {name: hlc if each == state.hlc else each for name, each in state.changed.items()}

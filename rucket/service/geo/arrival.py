@@ -17,10 +17,10 @@ from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import is_pending
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.service.geo.watermarks import replicated_to_targets
-from rucket.state.causality import newest_timestamp
-from rucket.state.object_versions import name_of
+from rucket.state.regions.causality import newest_timestamp
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata

@@ -18,15 +18,20 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.state.commands import ForgetHistory, ForgottenRow, PutObject
-from rucket.state.object_versions import find_version
-from rucket.state.registers import RegisterKind, registers_of
-from rucket.state.tombstones import conflicts_of, decode_history_key, find_conflict, history_key
+from rucket.state.regions.registers import RegisterKind, registers_of
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.tombstones import (
+    conflicts_of,
+    decode_history_key,
+    find_conflict,
+    history_key,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Conflict
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
 
 CONFLICTS_PER_PAGE: Final = 1000
 _ID_SIZE_BYTES: Final = 8 + ID_SIZE_BYTES

@@ -51,9 +51,9 @@ from rucket.state.commands import (
     WriteCondition,
     encode_command,
 )
-from rucket.state.object_versions import find_version
 from rucket.state.outcomes import Committed, Conflicted, Rejected, decode_outcome
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

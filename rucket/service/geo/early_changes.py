@@ -32,14 +32,14 @@ from rucket.policy.access_control_list import (
 from rucket.policy.actions import FULL_CONTROL
 from rucket.service.geo.ended_acls import with_acl_of
 from rucket.service.geo.grant_order import record_progress
-from rucket.state.causality import change_timestamps
+from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.grants.pending_grants import pending_summary
-from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
-from rucket.state.lock_history import LEGAL_HOLD, RETENTION, without_lifting
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import RegisterKind, recorded_changes
+from rucket.state.regions.causality import change_timestamps
+from rucket.state.regions.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.lock_history import LEGAL_HOLD, RETENTION, without_lifting
+from rucket.state.versions.object_versions import find_version, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping

@@ -13,8 +13,8 @@ import msgspec
 from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.records import NULL_VERSION, ObjectMetadata, VersionHistory
 from rucket.service.geo.key_state import tombstones_of
-from rucket.state.causality import change_timestamps, deletion_hlc, with_change_timestamps
-from rucket.state.object_versions import find_version
+from rucket.state.regions.causality import change_timestamps, deletion_hlc, with_change_timestamps
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

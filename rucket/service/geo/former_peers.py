@@ -13,7 +13,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note, pair_states
 from rucket.service.geo.grant_order import forget_removed_regions
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.restore_notes import may_rejoin
+from rucket.state.regions.restore_notes import may_rejoin
 from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
 
 if TYPE_CHECKING:

@@ -24,9 +24,8 @@ from rucket.state.changes import (
     UserChange,
     VersionChange,
 )
-from rucket.state.entities import key_of_entity_row
-from rucket.state.object_versions import name_of
-from rucket.state.registers import RegisterKind, registers_of
+from rucket.state.regions.entities import key_of_entity_row
+from rucket.state.regions.registers import RegisterKind, registers_of
 from rucket.state.rows import (
     BUCKET,
     OBJECT,
@@ -38,7 +37,8 @@ from rucket.state.rows import (
     prefix_end,
     versions_prefix,
 )
-from rucket.state.tombstones import conflicts_of, decode_history_key
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import conflicts_of, decode_history_key
 
 if TYPE_CHECKING:
     from rucket.model.records import VersionName

@@ -48,7 +48,6 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.outcomes import Committed, Rejected, encode_outcome
-from rucket.state.placement import placement_group
 from rucket.state.rows import (
     TRANSFERS_ID,
     find_bucket,
@@ -57,6 +56,7 @@ from rucket.state.rows import (
     find_upload,
 )
 from rucket.state.rules.object_rules import write_refusal
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from rucket.model.messages.key_messages import ConditionalWrite

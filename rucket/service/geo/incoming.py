@@ -53,7 +53,6 @@ from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, fits_inline, store_small_blob
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
-from rucket.state.causality import newest_timestamp
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -67,11 +66,11 @@ from rucket.state.commands import (
     MergeVersion,
     NoteStream,
 )
-from rucket.state.entities import find_entity
 from rucket.state.entity_kinds import is_storable
 from rucket.state.inspection.recount import all_rows
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
+from rucket.state.regions.causality import newest_timestamp
+from rucket.state.regions.entities import find_entity
 from rucket.state.rows import (
     CONTENT,
     PART,
@@ -87,7 +86,8 @@ from rucket.state.rules.bucket_merging import is_merge_needed
 from rucket.state.rules.bucket_revival import in_bucket, is_deleted, loses_name, revives_bucket
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
-from rucket.state.tombstones import find_conflict, history_key
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import find_conflict, history_key
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import SentChange

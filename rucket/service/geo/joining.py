@@ -17,8 +17,8 @@ from rucket.service.geo.rejoining import record_empty_start
 from rucket.service.geo.unrecorded_changes import record_bucket_settings, record_deleted_keys
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
-from rucket.state.registers import RegisterKind, find_register
-from rucket.state.restore_notes import is_recorded_restore
+from rucket.state.regions.registers import RegisterKind, find_register
+from rucket.state.regions.restore_notes import is_recorded_restore
 from rucket.state.rows import BUCKET, USER
 from rucket.state.rules.bucket_merging import joined_region_name
 

@@ -25,12 +25,12 @@ from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table, read_ahead
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.rejoining import origin_of
-from rucket.state.causality import is_newer
-from rucket.state.object_versions import find_version, name_of
+from rucket.state.regions.causality import is_newer
 from rucket.state.rows import OBJECT, TOMBSTONE, find_object, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
-from rucket.state.tombstones import decode_history_key, history_key, is_deleted_by
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import decode_history_key, history_key, is_deleted_by
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence

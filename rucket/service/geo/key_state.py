@@ -13,12 +13,12 @@ from rucket.ports.index import Table
 from rucket.service.geo.arrival import has_passed
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket, prefix_end
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_position
-from rucket.state.tombstones import decode_history_key, find_tombstone, history_key
-from rucket.state.version_aliases import resolve_version_id
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import decode_history_key, find_tombstone, history_key
+from rucket.state.versions.version_aliases import resolve_version_id
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -40,10 +40,10 @@ from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
 from rucket.service.geo.peers import majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import BucketChange, VersionChange
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.tombstones import find_tombstone, is_known
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import find_tombstone, is_known
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

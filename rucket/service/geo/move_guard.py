@@ -19,12 +19,12 @@ import msgspec
 
 from rucket.model.messages.region_messages import SentRemoval
 from rucket.model.records import NULL_VERSION, ObjectMetadata
-from rucket.state.causality import is_newer
-from rucket.state.moves import moves_in, stored_moves
-from rucket.state.object_versions import arrival_hlc, find_version
-from rucket.state.registers import RegisterKind, find_register
+from rucket.state.regions.causality import is_newer
+from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import find_bucket
-from rucket.state.tombstones import find_conflict, find_tombstone
+from rucket.state.versions.moves import moves_in, stored_moves
+from rucket.state.versions.object_versions import arrival_hlc, find_version
+from rucket.state.versions.tombstones import find_conflict, find_tombstone
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

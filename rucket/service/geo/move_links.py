@@ -1,6 +1,6 @@
 """Finds the deletions that complete a move or rename, and the versions that replace them.
 
-The links are described in `rucket.state.moves`. This module performs no I/O.
+The links are described in `rucket.state.versions.moves`. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import read_ahead
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.moves import former_name, moves_in, stored_moves
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket, find_statistics
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.moves import former_name, moves_in, stored_moves
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

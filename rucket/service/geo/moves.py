@@ -34,7 +34,7 @@ from rucket.service.geo.move_links import (
 from rucket.service.geo.pending import PendingVersion
 from rucket.service.geo.sending import send_in_pieces
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.object_versions import name_of
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence

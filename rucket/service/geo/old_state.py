@@ -39,8 +39,8 @@ from rucket.service.geo.former_peers import unconfigured_peers
 from rucket.service.geo.key_histories import Differences, read_histories, undecided_keys
 from rucket.service.geo.restoring import is_restoring
 from rucket.service.geo.watermarks import has_reported_progress, received_position
-from rucket.state.entities import supports_entities
-from rucket.state.restore_notes import may_rejoin
+from rucket.state.regions.entities import supports_entities
+from rucket.state.regions.restore_notes import may_rejoin
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 

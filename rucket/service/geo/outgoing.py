@@ -54,18 +54,18 @@ from rucket.state.changes import (
     find_changed_versions,
     find_removal,
 )
-from rucket.state.entities import find_entity
 from rucket.state.grants.pending_lists import pending_changes
 from rucket.state.iam.kinds import entities_to_replicate
 from rucket.state.iam.user_facts import DELETION, stored_facts
-from rucket.state.object_versions import name_of
-from rucket.state.registers import RegisterKind, recorded_changes
+from rucket.state.regions.entities import find_entity
+from rucket.state.regions.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_access_key, find_user, find_user_name
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.tombstones import conflict_winner
 from rucket.state.users.legacy_users import with_receipts
 from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
 from rucket.state.users.user_view import is_converted
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import conflict_winner
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -13,7 +13,7 @@ import msgspec
 from rucket.model.hlc import physical_ms_of
 from rucket.service.geo.lane_progress import PROGRESS_KEY, LaneProgress
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX, WITHHELD_KEY
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:

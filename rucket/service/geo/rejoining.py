@@ -25,10 +25,10 @@ from rucket.ports.commits import Commits
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.former_peers import unconfigured_peers
-from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH
+from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import DeleteObject, NoteStream, StreamNote
-from rucket.state.restore_notes import (
+from rucket.state.regions.restore_notes import (
     REGION_KEY,
     is_restored_region,
     may_rejoin,

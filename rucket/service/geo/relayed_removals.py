@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
 from rucket.service.geo.watermarks import replicated_by_all
-from rucket.state.causality import deletion_hlc
 from rucket.state.changes import BucketChange, RemovalChange, find_changed_bucket
+from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import TOMBSTONE, ordered, prefix_end
-from rucket.state.tombstones import decode_history_key
+from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

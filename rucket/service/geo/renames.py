@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.messages.region_messages import SentVersion
-from rucket.state.causality import had_seen
 from rucket.state.changes import VersionChange
 from rucket.state.commands import MergeVersion
-from rucket.state.moves import find_former_version
+from rucket.state.regions.causality import had_seen
 from rucket.state.rows import find_bucket, find_object
 from rucket.state.rules.bucket_revival import in_bucket
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
+from rucket.state.versions.moves import find_former_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

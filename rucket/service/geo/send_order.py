@@ -31,9 +31,9 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from rucket.ports.index import read_ahead
 from rucket.service.geo.outgoing import size_of
-from rucket.state.access_effects import attribute_may_grant
-from rucket.state.causality import change_timestamps
+from rucket.state.access.access_effects import attribute_may_grant
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange, find_changed_versions
+from rucket.state.regions.causality import change_timestamps
 from rucket.state.rules.bucket_merging import bucket_state
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ import msgspec
 
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES, with_change_timestamps
+from rucket.state.buckets.last_access_settings import is_carried_over
 from rucket.state.changes import find_changed_versions
 from rucket.state.commands import MergeAccessKey, MergeBucket, MergeVersion
 from rucket.state.inspection.recount import all_rows
-from rucket.state.last_access_settings import is_carried_over
-from rucket.state.registers import RegisterKind, find_register, registers_of
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES, with_change_timestamps
+from rucket.state.regions.registers import RegisterKind, find_register, registers_of
 from rucket.state.rows import find_access_key
 from rucket.state.rules.bucket_merging import bucket_state
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
-from rucket.state.service_keys import DISABLED_BY, user_block_name
+from rucket.state.credentials.service_keys import DISABLED_BY, user_block_name
 
 if TYPE_CHECKING:
     from rucket.model.records import User

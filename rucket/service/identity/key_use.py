@@ -17,7 +17,7 @@ from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
-from rucket.state.key_uses import KEY_USE, KeyUse, instance_of, is_newer_use
+from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of, is_newer_use
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite

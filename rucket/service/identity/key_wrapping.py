@@ -13,14 +13,14 @@ import msgspec
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 
 from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
-from rucket.state.service_keys import SERVICE_KEY
-from rucket.state.session_kinds import SESSION_KEY
+from rucket.state.credentials.service_keys import SERVICE_KEY
+from rucket.state.credentials.session_kinds import SESSION_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.model.entities import Entity
-    from rucket.state.entities import EntityKind
+    from rucket.state.regions.entities import EntityKind
 
 KEY_SIZE_BYTES: Final = 32
 _WITH_SECRET: Final[dict[int, EntityKind[Any]]] = {

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
 from rucket.service.authorization.trust_policy import trusts_any_repository
-from rucket.state.entities import ENTITY, kind_prefix
 from rucket.state.iam.kinds import TRUST_POLICY
 from rucket.state.iam.lookups import find_record
+from rucket.state.regions.entities import ENTITY, kind_prefix
 from rucket.state.rows import prefix_end
 
 if TYPE_CHECKING:

@@ -8,7 +8,6 @@ from rucket.model.errors import ConcurrentModification
 from rucket.ports.index import Table
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
 from rucket.service.identity.iam_commits import commit_writes
-from rucket.state.entities import entity_row_key, key_of_entity_row
 from rucket.state.iam.kinds import (
     DEFAULT_VERSION,
     POLICY_VERSION,
@@ -17,6 +16,7 @@ from rucket.state.iam.kinds import (
     values_of,
 )
 from rucket.state.iam.preconditions import newest_version_number
+from rucket.state.regions.entities import entity_row_key, key_of_entity_row
 from rucket.state.rows import prefix_end
 
 if TYPE_CHECKING:

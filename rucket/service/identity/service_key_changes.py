@@ -11,13 +11,13 @@ from rucket.service.authorization.admin_actions import GRANT_ADMIN_ACTIONS, deci
 from rucket.service.identity.service_key_permissions import authorize_key_action, user_id_of
 from rucket.service.identity.service_keys import update_service_key
 from rucket.service.identity.user_administration import check_field
-from rucket.state.service_keys import DISABLED_BY, is_disabled_by_owner, user_block_name
+from rucket.state.credentials.service_keys import DISABLED_BY, is_disabled_by_owner, user_block_name
 
 if TYPE_CHECKING:
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
     from rucket.service.identity.service_keys import KeyProperties
-    from rucket.state.service_keys import ServiceKey
+    from rucket.state.credentials.service_keys import ServiceKey
 
 
 async def change_service_key(

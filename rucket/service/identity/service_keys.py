@@ -23,11 +23,8 @@ from rucket.service.identity.user_administration import check_field
 from rucket.service.identity.users import has_owner, user_created_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
-from rucket.state.entities import ENTITY, entity_row_key, kind_prefix
-from rucket.state.entity_kinds import without_repeated_grants
-from rucket.state.key_uses import KEY_USE
-from rucket.state.rows import prefix_end
-from rucket.state.service_keys import (
+from rucket.state.credentials.key_uses import KEY_USE
+from rucket.state.credentials.service_keys import (
     DISABLED_BY,
     ID_TAKEN,
     OWNED_KEY,
@@ -39,6 +36,9 @@ from rucket.state.service_keys import (
     is_disabled_by_owner,
     user_block_name,
 )
+from rucket.state.entity_kinds import without_repeated_grants
+from rucket.state.regions.entities import ENTITY, entity_row_key, kind_prefix
+from rucket.state.rows import prefix_end
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

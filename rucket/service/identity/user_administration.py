@@ -32,9 +32,10 @@ from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.users import derived_account_id, new_account_id
 from rucket.service.node_versions import require_version
 from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
-from rucket.state.entities import supports_entities
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.iam.user_facts import DISABLED, writes_between
 from rucket.state.outcomes import Committed
+from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import (
     USER,
     access_key_attribute,
@@ -43,7 +44,6 @@ from rucket.state.rows import (
     owner_prefix,
     prefix_end,
 )
-from rucket.state.service_keys import find_service_key
 
 if TYPE_CHECKING:
     from collections.abc import Collection

@@ -23,13 +23,13 @@ from rucket.service.identity.earlier_identities import in_earlier_states, with_e
 from rucket.service.identity.identities import identity_of_user
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
-from rucket.state.access_effects import key_grant_hlcs
+from rucket.state.access.access_effects import key_grant_hlcs
+from rucket.state.credentials.service_keys import ServiceKey, find_service_key
 from rucket.state.grants.earlier_rows import EarlierRows, current_rows
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import type_count
 from rucket.state.iam.lookups import tags_of_user
 from rucket.state.rows import find_access_key, find_user, find_user_name
-from rucket.state.service_keys import ServiceKey, find_service_key
 from rucket.state.users.user_view import find_user_by_id
 
 if TYPE_CHECKING:

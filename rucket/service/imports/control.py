@@ -16,9 +16,9 @@ from rucket.service.geo.placement import home_of, is_home_region
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.uploads import abort_uploads_before
 from rucket.service.s3.buckets import existing_bucket
+from rucket.state.buckets.import_access import STALE_PASS
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeImport
-from rucket.state.import_access import STALE_PASS
 
 if TYPE_CHECKING:
     from rucket.model.objects.imports import BucketModes, ImportControl, ImportState

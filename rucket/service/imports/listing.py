@@ -15,7 +15,7 @@ from rucket.model.objects.encryption import hides_content
 from rucket.model.objects.imports import StoredVersion, StoredVersions, import_of
 from rucket.model.records import UNDECODABLE, VersionName
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
-from rucket.state.object_versions import name_of
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

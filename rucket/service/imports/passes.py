@@ -18,13 +18,17 @@ from rucket.service.geo.comparison.ranges import immutable_fields
 from rucket.service.index_prefetch import look_up_rows
 from rucket.service.s3.ingest import commit_new_blobs, discard
 from rucket.service.s3.multipart import UploadName, abort_upload, parse_upload_id
+from rucket.state.buckets.import_access import (
+    bucket_of_insertion,
+    importing_region,
+    ownership_refusal,
+)
 from rucket.state.commands import ChangeImportedVersion, ImportTerms, MergeVersion, ObjectChanges
-from rucket.state.import_access import bucket_of_insertion, importing_region, ownership_refusal
-from rucket.state.object_lock import NO_RETENTION
-from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Conflicted, Rejected
-from rucket.state.placement import placement_group
 from rucket.state.rules.import_rules import find_by_id, null_floor_hlc
+from rucket.state.versions.object_lock import NO_RETENTION
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from rucket.model.objects.imports import Change, RemoveVersion, UpdateVersion

@@ -15,8 +15,8 @@ from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.multipart import pending_upload
+from rucket.state.buckets.import_access import ADDITION_UPLOAD, IMPORT_UPLOAD
 from rucket.state.commands import AbortMultipartUpload
-from rucket.state.import_access import ADDITION_UPLOAD, IMPORT_UPLOAD
 from rucket.state.rows import (
     CONTENT,
     PART,

@@ -29,11 +29,11 @@ from rucket.service.identity.user_administration import (
     commit_access_key,
     commit_user_change,
 )
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import DISABLED
 from rucket.state.rows import find_access_key
-from rucket.state.service_keys import find_service_key
 from rucket.state.users.user_view import find_user_by_id
 
 if TYPE_CHECKING:

@@ -2,9 +2,9 @@
 changes.
 
 A PUT carries the authorization epoch that the gateway read before it checked the request
-(`rucket.state.authorization_epoch`). If `apply` finds a newer epoch, the gateway checks the request
-again. By then, the rejected command has been applied to the gateway's index, so the index is
-current. The command is then retried without an epoch, so frequent changes to identities cannot
+(`rucket.state.access.authorization_epoch`). If `apply` finds a newer epoch, the gateway checks the
+request again. By then, the rejected command has been applied to the gateway's index, so the index
+is current. The command is then retried without an epoch, so frequent changes to identities cannot
 starve a PUT.
 
 The authorization therefore reflects every change that was committed before the body was fully
@@ -22,8 +22,8 @@ from rucket.service.commits import new_commit_id
 from rucket.service.reading import ByteSpan, open_content
 from rucket.service.s3.ingest import discard, entity_tag, ingest
 from rucket.service.s3.stored_payload import StoredPayload
-from rucket.state.authorization_epoch import membership_changed_since
-from rucket.state.placement import placement_group
+from rucket.state.access.authorization_epoch import membership_changed_since
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -47,8 +47,8 @@ from rucket.state.commands import (
     PutBucketVersioning,
 )
 from rucket.state.grants.lost_grants import has_lost_grant
-from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import BUCKET, find_bucket, owner_prefix, prefix_end
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

@@ -20,7 +20,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.commands import MoveContent
-from rucket.state.object_versions import find_version
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

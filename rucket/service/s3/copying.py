@@ -51,7 +51,7 @@ from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
 from rucket.state.commands import PutObject, WriteCondition
 from rucket.state.outcomes import Committed
-from rucket.state.placement import placement_group
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

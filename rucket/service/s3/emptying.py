@@ -22,13 +22,13 @@ from rucket.service.node_versions import require_version
 from rucket.service.s3.objects import Deletion, delete_objects
 from rucket.service.s3.prefix_scan import Cursor, read_entries
 from rucket.state.commands import DeleteCondition
-from rucket.state.object_versions import (
+from rucket.state.versions.object_versions import (
     VERSIONING_SUSPENDED,
     arrival_hlc,
     has_other_null_version,
     name_of,
 )
-from rucket.state.revisions import revision_condition
+from rucket.state.versions.revisions import revision_condition
 
 if TYPE_CHECKING:
     from collections.abc import Callable

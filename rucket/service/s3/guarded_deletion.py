@@ -10,8 +10,12 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
 from rucket.service.s3.rewriting import concurrent_change_error
 from rucket.state.commands import DeleteCondition, DeleteObject
-from rucket.state.object_versions import VERSIONING_SUSPENDED, find_version, has_other_null_version
-from rucket.state.revisions import revision_condition
+from rucket.state.versions.object_versions import (
+    VERSIONING_SUSPENDED,
+    find_version,
+    has_other_null_version,
+)
+from rucket.state.versions.revisions import revision_condition
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Move, ObjectMetadata

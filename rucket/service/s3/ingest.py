@@ -37,7 +37,7 @@ from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork, clean_up
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
-from rucket.state.authorization_epoch import STALE_AUTHORIZATION
+from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION
 from rucket.state.outcomes import Committed
 from rucket.state.rows import applied_position
 from rucket.state.rules.abandoned_blobs import UPLOAD_EXPIRED

@@ -21,8 +21,8 @@ from rucket.service.s3.lifecycle_rules import (
 )
 from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.prefix_scan import Cursor, read_entries
-from rucket.state.expirations import EXPIRED
-from rucket.state.object_versions import find_version
+from rucket.state.versions.expirations import EXPIRED
+from rucket.state.versions.object_versions import find_version
 from rucket.validation.lifecycle import filters_by_key_only
 
 if TYPE_CHECKING:

@@ -49,7 +49,6 @@ from rucket.state.commands import (
     WriteCondition,
 )
 from rucket.state.outcomes import Committed
-from rucket.state.placement import placement_group
 from rucket.state.rows import (
     CONTENT,
     PART,
@@ -57,6 +56,7 @@ from rucket.state.rows import (
     find_upload,
     part_row_key,
 )
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

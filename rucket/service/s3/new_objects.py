@@ -44,8 +44,8 @@ from rucket.service.authorization.decision import (
     OWNER_PREFERRED,
     object_ownership,
 )
+from rucket.state.buckets.import_access import IMPORT_RUNNING
 from rucket.state.cluster_version import cluster_version
-from rucket.state.import_access import IMPORT_RUNNING
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

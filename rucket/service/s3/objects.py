@@ -34,12 +34,12 @@ from rucket.service.s3.ingest import commit_new_blobs, discard, entity_tag, inge
 from rucket.service.s3.quota_checks import QuotaCheckedPayload, check_object_fits
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.service.suspect_blobs import report_unreadable
-from rucket.state.archives import is_archived
-from rucket.state.authorization_epoch import STALE_AUTHORIZATION
+from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION
 from rucket.state.commands import DeleteCondition, DeleteObject, PutObject, WriteCondition
-from rucket.state.object_versions import find_version
-from rucket.state.placement import placement_group
 from rucket.state.rules.object_rules import ANY_ETAG
+from rucket.state.versions.archives import is_archived
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

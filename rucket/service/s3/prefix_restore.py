@@ -19,7 +19,12 @@ from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.guarded_deletion import delete_unchanged
 from rucket.service.s3.key_history import read_histories, written_hlc
 from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
-from rucket.state.object_versions import VERSIONING_ENABLED, arrival_hlc, find_version, name_of
+from rucket.state.versions.object_versions import (
+    VERSIONING_ENABLED,
+    arrival_hlc,
+    find_version,
+    name_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -12,8 +12,8 @@ from rucket.model.records import UNDECODABLE, Hlc, Record, VersionName
 from rucket.ports.index import Table
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
-from rucket.state.object_versions import name_of
 from rucket.state.rows import OBJECT, bucket_prefix, prefix_end
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo

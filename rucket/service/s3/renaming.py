@@ -16,9 +16,9 @@ from rucket.model.errors import ConditionalRequestConflict, InvalidBucketState
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.service.commits import committed_or_conflicted, new_commit_id
 from rucket.state.commands import RenameObject
-from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed
-from rucket.state.placement import placement_group
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.placement import placement_group
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.state.access_effects import may_replace_stricter
+from rucket.state.access.access_effects import may_replace_stricter
 from rucket.state.grants.lost_grants import has_lost_grant
 from rucket.state.rows import find_bucket
 

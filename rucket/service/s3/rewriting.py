@@ -23,11 +23,11 @@ from rucket.service.node_versions import require_version
 from rucket.service.s3.new_objects import ObjectDescription, new_metadata
 from rucket.service.s3.versions import ATTEMPTS_MAX, written_version_id
 from rucket.state.commands import PutObject, WriteCondition
-from rucket.state.object_versions import VERSIONING_SUSPENDED, has_other_null_version
 from rucket.state.outcomes import Committed
-from rucket.state.revisions import revision_condition
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
+from rucket.state.versions.object_versions import VERSIONING_SUSPENDED, has_other_null_version
+from rucket.state.versions.revisions import revision_condition
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.policy.requester import Requester
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.state.moves import FormerName
+    from rucket.state.versions.moves import FormerName
 
 
 class Rewrite(NamedTuple):

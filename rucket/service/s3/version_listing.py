@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.records import VersionName
 from rucket.ports.index import KeyGrouping, Table
 from rucket.service.index_prefetch import read_index
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import (
     OBJECT,
     bucket_prefix,
@@ -26,6 +25,7 @@ from rucket.state.rows import (
     version_row_key,
     versions_prefix,
 )
+from rucket.state.versions.object_versions import find_version, name_of
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rucket.model.identifiers.version_ids import parse_version_id
 from rucket.model.objects.imports import IMPORT
 from rucket.state.rows import find_bucket
-from rucket.state.version_aliases import resolve_version_id
+from rucket.state.versions.version_aliases import resolve_version_id
 
 if TYPE_CHECKING:
     from rucket.model.records import VersionName

@@ -28,9 +28,9 @@ from rucket.state.commands import (
     ObjectChanges,
     PutObject,
 )
-from rucket.state.object_versions import find_version
 from rucket.state.outcomes import Committed, Conflicted
 from rucket.state.rows import find_bucket, find_object, find_object_with_content
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Record, VersionName

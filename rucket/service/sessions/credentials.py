@@ -19,7 +19,7 @@ from rucket.service.sessions.monitoring_tokens import (
 from rucket.service.sessions.revocation import is_revoked
 from rucket.service.sessions.session_requesters import session_requester
 from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, key_id_of, open_token
-from rucket.state.session_kinds import SESSION_KEY
+from rucket.state.credentials.session_kinds import SESSION_KEY
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

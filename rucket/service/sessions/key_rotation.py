@@ -26,9 +26,9 @@ from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, export_entity, 
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.service.sessions.tokens import KEY_ID_SIZE_BYTES, SHARE_LINK_S_MAX
 from rucket.state.commands import PutEntities
-from rucket.state.entities import ENTITY, kind_prefix
+from rucket.state.credentials.session_kinds import SESSION_KEY, SessionKey
+from rucket.state.regions.entities import ENTITY, kind_prefix
 from rucket.state.rows import prefix_end
-from rucket.state.session_kinds import SESSION_KEY, SessionKey
 
 if TYPE_CHECKING:
     from rucket.model.entities import Entity, EntityWrite

@@ -23,13 +23,13 @@ from rucket.service.node_versions import require_version
 from rucket.service.sessions.tokens import ACCESS_KEY_PREFIX, KeyOrigin
 from rucket.service.sessions.web_tokens import is_subject
 from rucket.state.commands import PutEntities
-from rucket.state.entities import find_entity
+from rucket.state.credentials.service_keys import PROPERTIES, SERVICE_KEY
+from rucket.state.credentials.session_kinds import REVOCATION
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_arn
 from rucket.state.iam.user_facts import DELETION, DISABLED, INACTIVE_KEY
+from rucket.state.regions.entities import find_entity
 from rucket.state.rows import find_access_key
-from rucket.state.service_keys import PROPERTIES, SERVICE_KEY
-from rucket.state.session_kinds import REVOCATION
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityKey

@@ -31,8 +31,8 @@ from rucket.state.commands import (
     decode_envelope,
     enclosed_command,
 )
-from rucket.state.expirations import marker_name
-from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.versions.expirations import marker_name
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
     from rucket.model.buckets.notifications import EventOrigin

@@ -13,7 +13,7 @@ from rucket.model.buckets.notifications import EventOrigin
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.state.delivery.events import EventKind, format_event_time
-from rucket.state.object_versions import find_version
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata

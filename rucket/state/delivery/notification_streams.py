@@ -26,7 +26,7 @@ from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.feature_versions import NOTIFICATIONS_VERSION
 from rucket.model.records import Record, StreamPosition
 from rucket.ports.index import Table
-from rucket.state.bucket_scan import buckets_with
+from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import StreamNote
 from rucket.state.rows import (

@@ -16,8 +16,8 @@ from rucket.state.commands import (
     decode_envelope,
     enclosed_command,
 )
-from rucket.state.object_versions import find_version
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

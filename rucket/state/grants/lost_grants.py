@@ -12,11 +12,11 @@ import msgspec
 
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.ports.index import Table
-from rucket.state import service_keys
-from rucket.state.access_effects import may_grant, revokes
-from rucket.state.entities import ENTITY, find_entity
+from rucket.state.access.access_effects import may_grant, revokes
+from rucket.state.credentials import service_keys
 from rucket.state.grants.pending_grants import AwaitedChange, pending_grants
 from rucket.state.iam import kinds, user_facts
+from rucket.state.regions.entities import ENTITY, find_entity
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
 from rucket.state.users.user_merging import access_key_changed_hlc
 

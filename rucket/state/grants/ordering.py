@@ -37,7 +37,7 @@ from rucket.model.feature_versions import (
 from rucket.model.grant_order import EARLIER_ACCESS, EarlierAccess
 from rucket.model.records import Record
 from rucket.ports.index import Table
-from rucket.state.access_effects import (
+from rucket.state.access.access_effects import (
     ORDERED_DOCUMENTS,
     key_grant_hlcs,
     may_grant,
@@ -53,7 +53,6 @@ from rucket.state.commands import (
     NoteStream,
     PutBucketConfiguration,
 )
-from rucket.state.entities import ENTITY
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
     PENDING_GRANT,
@@ -67,6 +66,7 @@ from rucket.state.grants.pending_grants import (
     relayed_grants,
     reported_progress,
 )
+from rucket.state.regions.entities import ENTITY
 from rucket.state.rows import BUCKET, Codec, find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_notes

@@ -17,7 +17,7 @@ import msgspec
 from rucket.model.grant_order import DeliveryProgress, PendingSummary
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
-from rucket.state.authorization_epoch import PENDING_GRANT_PREFIX
+from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
 from rucket.state.rows import Codec, prefix_end
 from rucket.state.rules.stream_rules import stream_notes
 

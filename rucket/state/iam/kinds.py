@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.model.records import Hlc, Record
-from rucket.state.entities import (
+from rucket.state.regions.entities import (
     EntityKind,
     always,
     is_deletion,

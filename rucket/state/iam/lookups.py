@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.state.entities import find_entity
 from rucket.state.iam import kinds
 from rucket.state.iam.kinds import RecordType, values_of
 from rucket.state.iam.links import claimants
 from rucket.state.iam.user_facts import DELETION, USER_TAG
+from rucket.state.regions.entities import find_entity
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

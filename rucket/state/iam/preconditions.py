@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
     from rucket.model.records import User
     from rucket.ports.index import Snapshot
-    from rucket.state.entities import EntityKind
     from rucket.state.iam.lookups import ResolvedRecord
+    from rucket.state.regions.entities import EntityKind
 
 T = TypeVar("T")
 

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from rucket.model.feature_versions import DELETION_MARKERS_VERSION
 from rucket.state.cluster_version import cluster_version
-from rucket.state.entities import put_entity
 from rucket.state.iam.indexing import index_record, owner_problems, purge_record
 from rucket.state.iam.kinds import DELETED, RECORD, RECORD_KINDS, RecordType
 from rucket.state.iam.preconditions import check_record_writes, rejection_of
+from rucket.state.regions.entities import put_entity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

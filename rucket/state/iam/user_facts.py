@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from rucket.model.entities import EntityWrite
-from rucket.state.entities import (
+from rucket.state.iam.kinds import Tag, iam_kind
+from rucket.state.regions.entities import (
     EntityKind,
     always,
     is_denial,
@@ -20,7 +21,6 @@ from rucket.state.entities import (
     latest_or_present,
     never,
 )
-from rucket.state.iam.kinds import Tag, iam_kind
 from rucket.state.rows import Codec
 
 if TYPE_CHECKING:

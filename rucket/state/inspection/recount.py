@@ -9,7 +9,7 @@ import msgspec
 
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table, read_ahead
-from rucket.state.quota_counters import is_counted, part_sizes
+from rucket.state.buckets.quota_counters import is_counted, part_sizes
 from rucket.state.rows import OBJECT, bucket_prefix, find_statistics, key_of_upload_row, prefix_end
 
 if TYPE_CHECKING:

@@ -27,19 +27,18 @@ from rucket.model.records import (
 )
 from rucket.ports.index import Table, preload
 from rucket.state import rows
-from rucket.state.authorization_epoch import (
+from rucket.state.access.authorization_epoch import (
     AUTHORIZATION_EPOCH,
     PENDING_GRANT_PREFIX,
     decode_epoch_row,
 )
+from rucket.state.buckets.quota_counters import quota_problems
 from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.entities import ENTITY, key_of_entity_row
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
-from rucket.state.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
-from rucket.state.master_keys import DECLARED_KEYS, MASTER_KEYS
-from rucket.state.object_versions import find_version
+from rucket.state.keys.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
+from rucket.state.keys.master_keys import DECLARED_KEYS, MASTER_KEYS
 from rucket.state.outcomes import (
     NOOP_COUNT_MIN,
     OUTCOME_COUNT_MIN,
@@ -48,11 +47,12 @@ from rucket.state.outcomes import (
     is_noop_key,
     oldest_retained,
 )
-from rucket.state.quota_counters import quota_problems
+from rucket.state.regions.entities import ENTITY, key_of_entity_row
 from rucket.state.set_aside import decode_set_aside_row
-from rucket.state.tombstones import decode_history_key
 from rucket.state.users.user_view import user_row_problems
-from rucket.state.version_aliases import alias_row_key, decode_alias_key
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.tombstones import decode_history_key
+from rucket.state.versions.version_aliases import alias_row_key, decode_alias_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -11,9 +11,9 @@ network partition. All regions then converge by these rules:
 - A deleted bucket stays deleted, unless it had objects that the deleting region had not seen. The
   bucket is then restored in all regions. If it was recreated in the meantime, those objects appear
   in the new bucket. The new bucket's settings apply, except that Object Lock and later revocations
-  are retained (`rucket.state.recreated_buckets`).
+  are retained (`rucket.state.access.recreated_buckets`).
 - A restored bucket gets the most recent access settings from any region
-  (`rucket.state.last_access_settings`).
+  (`rucket.state.buckets.last_access_settings`).
 """
 
 from __future__ import annotations
@@ -26,9 +26,15 @@ from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.grant_order import EARLIER_ACCESS
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
-from rucket.state.entities import supports_entities
-from rucket.state.import_access import sync_import_flag
-from rucket.state.last_access_settings import (
+from rucket.state.access.recreated_buckets import (
+    is_recreated,
+    merged_creations,
+    older_creations,
+    record_creations,
+    without_outdated,
+)
+from rucket.state.buckets.import_access import sync_import_flag
+from rucket.state.buckets.last_access_settings import (
     ACCESS_DOCUMENTS,
     LAST_ACCESS_SETTING,
     corrected_documents,
@@ -37,17 +43,10 @@ from rucket.state.last_access_settings import (
     newer_settings,
     settings_in,
 )
-from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.buckets.quota_counters import sync_quota_counters
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.quota_counters import sync_quota_counters
-from rucket.state.recreated_buckets import (
-    is_recreated,
-    merged_creations,
-    older_creations,
-    record_creations,
-    without_outdated,
-)
-from rucket.state.registers import (
+from rucket.state.regions.entities import supports_entities
+from rucket.state.regions.registers import (
     RegisterKind,
     delete_bucket_registers,
     find_register,
@@ -66,12 +65,13 @@ from rucket.state.rows import (
 )
 from rucket.state.rules import bucket_rules
 from rucket.state.rules.bucket_rules import remove_empty_bucket
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import DeleteBucket, JoinRegions, MergeBucket
-    from rucket.state.deferred_deletions import Removal
+    from rucket.state.versions.deferred_deletions import Removal
 
 _NAME_LENGTH_MAX = 63
 

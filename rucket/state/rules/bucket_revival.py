@@ -12,24 +12,24 @@ import msgspec
 
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table
-from rucket.state.causality import is_newer, newest_timestamp
 from rucket.state.commands import MergeBucket
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.placement import placement_group
-from rucket.state.references import may_be_referenced
-from rucket.state.registers import RegisterKind, find_register
+from rucket.state.regions.causality import is_newer, newest_timestamp
+from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import TOMBSTONE, find_bucket
 from rucket.state.rules import version_merging
 from rucket.state.rules.bucket_merging import is_merge_needed, merge_bucket
-from rucket.state.tombstones import find_conflict, history_key, is_deleted_by
-from rucket.state.version_removal import checks_removals
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.placement import placement_group
+from rucket.state.versions.references import may_be_referenced
+from rucket.state.versions.tombstones import find_conflict, history_key, is_deleted_by
+from rucket.state.versions.version_removal import checks_removals
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState, ObjectMetadata
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import MergeVersion
-    from rucket.state.deferred_deletions import Removal
+    from rucket.state.versions.deferred_deletions import Removal
 
 
 def is_deleted(snapshot: Snapshot, state: BucketState) -> bool:

@@ -12,11 +12,10 @@ from rucket.model.errors import BucketAlreadyExists, BucketNotEmpty, InvalidBuck
 from rucket.model.objects.imports import IMPORT
 from rucket.model.records import BucketInfo, BucketStatistics
 from rucket.ports.index import Table
-from rucket.state.import_access import sync_import_flag
-from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.buckets.import_access import sync_import_flag
+from rucket.state.buckets.quota_counters import sync_quota_counters
 from rucket.state.outcomes import Committed, Outcome, Rejected
-from rucket.state.quota_counters import sync_quota_counters
-from rucket.state.registers import RegisterKind, delete_bucket_registers, record_change
+from rucket.state.regions.registers import RegisterKind, delete_bucket_registers, record_change
 from rucket.state.rows import (
     BUCKET,
     allocate_bucket_id,
@@ -28,6 +27,7 @@ from rucket.state.rows import (
     put_statistics,
 )
 from rucket.state.rules.object_rules import no_such_bucket
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
     from rucket.ports.index import Transaction
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
         PutBucketConfiguration,
         PutBucketVersioning,
     )
-    from rucket.state.deferred_deletions import Removal
+    from rucket.state.versions.deferred_deletions import Removal
 
 
 def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> Outcome:

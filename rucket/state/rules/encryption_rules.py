@@ -22,7 +22,7 @@ from rucket.state.commands import (
     RewrapConflict,
     RewrapDataKey,
 )
-from rucket.state.master_key_usage import (
+from rucket.state.keys.master_key_usage import (
     KeyUsage,
     count_next_rows,
     counted_tables,
@@ -30,11 +30,11 @@ from rucket.state.master_key_usage import (
     master_key_of,
     put_key_usage,
 )
-from rucket.state.master_keys import DECLARED_KEYS, MASTER_KEYS, accepts_key, after_declaration
-from rucket.state.object_versions import find_version, replace_metadata
+from rucket.state.keys.master_keys import DECLARED_KEYS, MASTER_KEYS, accepts_key, after_declaration
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.rows import CONFLICT, UPLOAD, find_upload, upload_row_key
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
+from rucket.state.versions.object_versions import find_version, replace_metadata
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from rucket.model.entities import Entity, EntityWrite
 from rucket.model.errors import InvalidRequest
 from rucket.state.cluster_version import cluster_version
-from rucket.state.entities import put_entity
 from rucket.state.entity_kinds import KINDS, VIEWS, is_storable
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
+from rucket.state.regions.entities import put_entity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,13 +14,13 @@ from rucket.model.records import Content
 from rucket.ports.index import Table
 from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.references import acquire, may_be_referenced
 from rucket.state.rows import CONFLICT, CONTENT
+from rucket.state.versions.references import acquire, may_be_referenced
 
 if TYPE_CHECKING:
     from rucket.ports.index import Transaction
     from rucket.state.commands import MoveExtent
-    from rucket.state.deferred_deletions import Removal
+    from rucket.state.versions.deferred_deletions import Removal
 
 
 def move_extent(

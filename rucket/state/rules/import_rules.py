@@ -2,7 +2,7 @@
 
 Only the newest pass of a running import can change versions, and only versions that came from the
 import's source. The import may lift the legal holds and governance retentions that it has copied
-from the source, but no lock that a client has set (`rucket.state.version_removal`).
+from the source, but no lock that a client has set (`rucket.state.versions.version_removal`).
 """
 
 from __future__ import annotations
@@ -19,10 +19,7 @@ from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.objects.imports import ADDITIONS, IMPORT, ImportState, import_of
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.state.causality import is_newer, with_change_timestamps
-from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import AbortMultipartUpload, ChangeObject, PutBucketConfiguration
-from rucket.state.import_access import (
+from rucket.state.buckets.import_access import (
     IMPORT_FINISHED,
     NO_IMPORT,
     bucket_of_insertion,
@@ -30,18 +27,26 @@ from rucket.state.import_access import (
     importing_region,
     ownership_refusal,
 )
-from rucket.state.object_lock import lock_clock_ms
-from rucket.state.object_versions import find_version, insert_version, name_of, newest_version
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import AbortMultipartUpload, ChangeObject, PutBucketConfiguration
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quotas import Usage, quota_refusal
-from rucket.state.references import acquire, may_be_referenced
+from rucket.state.regions.causality import is_newer, with_change_timestamps
 from rucket.state.rows import find_bucket, find_statistics, find_upload
 from rucket.state.rules.bucket_rules import put_configuration
 from rucket.state.rules.multipart_rules import abort_upload
 from rucket.state.rules.object_rules import change_attributes, no_such_bucket
-from rucket.state.tombstones import find_tombstone, record_deletion
-from rucket.state.version_aliases import resolve_version_id
-from rucket.state.version_removal import (
+from rucket.state.versions.object_lock import lock_clock_ms
+from rucket.state.versions.object_versions import (
+    find_version,
+    insert_version,
+    name_of,
+    newest_version,
+)
+from rucket.state.versions.references import acquire, may_be_referenced
+from rucket.state.versions.tombstones import find_tombstone, record_deletion
+from rucket.state.versions.version_aliases import resolve_version_id
+from rucket.state.versions.version_removal import (
     Mirror,
     as_mirrored,
     checks_removals,
@@ -53,8 +58,8 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, BucketStatistics
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import ChangeImport, ChangeImportedVersion, MergeVersion
-    from rucket.state.deferred_deletions import Removal
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.deferred_deletions import Removal
+    from rucket.state.versions.object_versions import Version
 
 _NEEDS_VERSIONING = Rejected(
     InvalidBucketState.code,

@@ -14,12 +14,10 @@ from rucket.model.errors import InvalidPart, NoSuchUpload
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.records import BucketStatistics, CompletedUpload, Content, Part
 from rucket.ports.index import Table
-from rucket.state.expirations import STALE_DECISION, rules_hold
-from rucket.state.import_access import IMPORT_RUNNING, IMPORT_UPLOAD, NO_IMPORT
+from rucket.state.buckets.import_access import IMPORT_RUNNING, IMPORT_UPLOAD, NO_IMPORT
+from rucket.state.buckets.quota_counters import part_sizes, with_upload_bytes
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.quota_counters import part_sizes, with_upload_bytes
 from rucket.state.quotas import Usage, part_growth, quota_refusal
-from rucket.state.references import acquire, all_in_use, may_be_referenced
 from rucket.state.rows import (
     COMPLETED_UPLOAD,
     CONTENT,
@@ -41,7 +39,9 @@ from rucket.state.rules.object_rules import (
     no_such_bucket,
     write_refusal,
 )
-from rucket.state.version_removal import write_newest
+from rucket.state.versions.expirations import STALE_DECISION, rules_hold
+from rucket.state.versions.references import acquire, all_in_use, may_be_referenced
+from rucket.state.versions.version_removal import write_newest
 
 if TYPE_CHECKING:
     from rucket.ports.index import Transaction
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
         CreateMultipartUpload,
         PutPart,
     )
-    from rucket.state.deferred_deletions import Removal
+    from rucket.state.versions.deferred_deletions import Removal
 
 COMPLETED_UPLOAD_RETENTION_MS = 24 * 60 * 60 * 1000
 """How long the result of a completed upload is kept for clients that retry the request."""

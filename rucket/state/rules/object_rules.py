@@ -25,35 +25,35 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import modified_ms
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
 from rucket.ports.index import Table
-from rucket.state.archives import request_restoration, restoration_at
-from rucket.state.authorization_epoch import STALE_AUTHORIZATION, authorization_epoch
-from rucket.state.causality import (
+from rucket.state.access.authorization_epoch import STALE_AUTHORIZATION, authorization_epoch
+from rucket.state.buckets.import_access import IMPORT_RUNNING
+from rucket.state.cluster_version import cluster_version
+from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
+from rucket.state.quotas import object_growth, quota_refusal
+from rucket.state.regions.causality import (
     REPLICATED_MUTABLE_ATTRIBUTES,
     version_vector_for_write,
     with_causal_history,
     with_change_timestamps,
 )
-from rucket.state.cluster_version import cluster_version
-from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
-from rucket.state.import_access import IMPORT_RUNNING
-from rucket.state.lock_history import has_locks
-from rucket.state.moves import move_of_rename
-from rucket.state.null_versions import Location, uncover
-from rucket.state.object_lock import lock_clock_ms
-from rucket.state.object_versions import (
+from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
+from rucket.state.versions.archives import request_restoration, restoration_at
+from rucket.state.versions.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
+from rucket.state.versions.lock_history import has_locks
+from rucket.state.versions.moves import move_of_rename
+from rucket.state.versions.null_versions import Location, uncover
+from rucket.state.versions.object_lock import lock_clock_ms
+from rucket.state.versions.object_versions import (
     VERSIONING_ENABLED,
     find_version,
     insert_version,
     name_of,
     replace_metadata,
 )
-from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.quotas import object_growth, quota_refusal
-from rucket.state.references import acquire, may_be_referenced
-from rucket.state.revisions import is_revision_of
-from rucket.state.rows import find_bucket, find_object_with_content, find_statistics
-from rucket.state.tombstones import record_deletion
-from rucket.state.version_removal import (
+from rucket.state.versions.references import acquire, may_be_referenced
+from rucket.state.versions.revisions import is_revision_of
+from rucket.state.versions.tombstones import record_deletion
+from rucket.state.versions.version_removal import (
     Mirror,
     Overwrite,
     Request,
@@ -77,8 +77,8 @@ if TYPE_CHECKING:
         RenameObject,
         WriteCondition,
     )
-    from rucket.state.deferred_deletions import Removal
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.deferred_deletions import Removal
+    from rucket.state.versions.object_versions import Version
 
 ANY_ETAG = "*"
 

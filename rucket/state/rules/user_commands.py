@@ -14,7 +14,6 @@ import msgspec
 from rucket.model.entities import Entity
 from rucket.model.errors import LimitExceeded, NoSuchUser
 from rucket.model.records import Register
-from rucket.state.entities import purge_entity, supports_entities
 from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import (
@@ -28,7 +27,13 @@ from rucket.state.iam.user_facts import (
     writes_between,
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.registers import RegisterKind, find_register, put_register, recorded_changes
+from rucket.state.regions.entities import purge_entity, supports_entities
+from rucket.state.regions.registers import (
+    RegisterKind,
+    find_register,
+    put_register,
+    recorded_changes,
+)
 from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.entity_rules import UNSTORABLE, are_storable, merge_all
 from rucket.state.users import user_merging, user_rules

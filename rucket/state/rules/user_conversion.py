@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import IMPORTS_VERSION, QUOTAS_VERSION
 from rucket.ports.index import Table
+from rucket.state.buckets.import_access import sync_all_import_flags
+from rucket.state.buckets.quota_counters import sync_all_quota_counters
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
-from rucket.state.entities import supports_entities
 from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.import_access import sync_all_import_flags
 from rucket.state.outcomes import Committed
-from rucket.state.quota_counters import sync_all_quota_counters
+from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import USER
 from rucket.state.users.user_names import index_user
 from rucket.state.users.user_view import convert_user

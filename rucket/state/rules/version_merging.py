@@ -3,9 +3,9 @@
 The result is the same regardless of the order, delay or duplication of messages:
 
 - Versions are ordered by timestamp. A deleted version is never resurrected, unless it has a
-  lock that the deletion did not see (`rucket.state.lock_history`).
+  lock that the deletion did not see (`rucket.state.versions.lock_history`).
 - A key has at most one null version, and the newest one wins. Once it is deleted, only a null
-  version written after the deletion can take its place (`rucket.state.null_versions`).
+  version written after the deletion can take its place (`rucket.state.versions.null_versions`).
 - A version that loses to a concurrent write is recorded as a conflict. If no other row holds the
   version, the conflict keeps it as a hidden version.
 - Each mutable attribute is merged separately, and its latest change wins. A change to a lock
@@ -23,7 +23,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.records import NULL_VERSION, VersionHistory
-from rucket.state.causality import (
+from rucket.state.outcomes import Committed, Conflicted, Outcome
+from rucket.state.regions.causality import (
     REPLICATED_MUTABLE_ATTRIBUTES,
     change_timestamps,
     had_seen,
@@ -31,8 +32,17 @@ from rucket.state.causality import (
     newest_timestamp,
     tie_breaker,
 )
-from rucket.state.lock_history import has_locks, lock_history, may_have_locks, with_lock_history
-from rucket.state.null_versions import (
+from rucket.state.regions.returned_versions import record_if_returned
+from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
+from rucket.state.rules.multipart_rules import remove_upload
+from rucket.state.rules.object_rules import no_such_bucket
+from rucket.state.versions.lock_history import (
+    has_locks,
+    lock_history,
+    may_have_locks,
+    with_lock_history,
+)
+from rucket.state.versions.null_versions import (
     Location,
     contest,
     displace,
@@ -41,19 +51,14 @@ from rucket.state.null_versions import (
     should_reappear,
     uncover,
 )
-from rucket.state.object_versions import (
+from rucket.state.versions.object_versions import (
     find_version,
     insert_version,
     name_of,
     newest_version,
 )
-from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.references import acquire, may_be_referenced
-from rucket.state.returned_versions import record_if_returned
-from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
-from rucket.state.rules.multipart_rules import remove_upload
-from rucket.state.rules.object_rules import no_such_bucket
-from rucket.state.tombstones import (
+from rucket.state.versions.references import acquire, may_be_referenced
+from rucket.state.versions.tombstones import (
     applies_to_bucket,
     defeats_deletion,
     find_conflict,
@@ -65,14 +70,14 @@ from rucket.state.tombstones import (
     record_conflict,
     record_survival,
 )
-from rucket.state.version_removal import Merge, checks_removals, revise_version
+from rucket.state.versions.version_removal import Merge, checks_removals, revise_version
 
 if TYPE_CHECKING:
     from rucket.model.records import Conflict, ObjectMetadata, Retention, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import MergeRemoval, MergeVersion
-    from rucket.state.deferred_deletions import Removal
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.deferred_deletions import Removal
+    from rucket.state.versions.object_versions import Version
 
 _COMPLIANCE = "COMPLIANCE"
 

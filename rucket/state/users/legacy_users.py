@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.entities import Entity, EntityKey
-from rucket.state.entities import find_entity
 from rucket.state.iam.user_facts import (
     ATTACHED_POLICY,
     BASELINE,
@@ -34,6 +33,7 @@ from rucket.state.iam.user_facts import (
     PATH,
     facts_in,
 )
+from rucket.state.regions.entities import find_entity
 from rucket.state.users.user_rules import changed_hlc_of
 
 if TYPE_CHECKING:

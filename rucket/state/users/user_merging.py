@@ -17,9 +17,9 @@ import msgspec
 
 from rucket.model.records import Register
 from rucket.ports.index import Table
-from rucket.state.causality import tie_breaker
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.registers import (
+from rucket.state.regions.causality import tie_breaker
+from rucket.state.regions.registers import (
     RegisterKind,
     delete_user_register,
     find_register,

@@ -13,7 +13,7 @@ from rucket.model.records import Register
 from rucket.state.iam import links
 from rucket.state.iam.indexing import links_of_user, requested_user_name, supports_iam_records
 from rucket.state.iam.user_facts import USER_NAME
-from rucket.state.registers import RegisterKind, put_register
+from rucket.state.regions.registers import RegisterKind, put_register
 from rucket.state.rows import find_user, find_user_name, qualified_user_name
 from rucket.state.users.user_merging import move_user, with_iam_name, with_suffix
 

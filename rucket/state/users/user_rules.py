@@ -14,7 +14,7 @@ from rucket.model.errors import (
 )
 from rucket.ports.index import Table
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.registers import RegisterKind, record_change
+from rucket.state.regions.registers import RegisterKind, record_change
 from rucket.state.rows import (
     ACCESS_KEY,
     USER,

@@ -14,7 +14,6 @@ from rucket.model.feature_versions import FINAL_DELETIONS_VERSION
 from rucket.model.records import Register
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
-from rucket.state.entities import find_entity, purge_entity
 from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.preconditions import check_user_writes, rejection_of
 from rucket.state.iam.user_facts import (
@@ -31,7 +30,8 @@ from rucket.state.iam.user_facts import (
     with_facts,
 )
 from rucket.state.outcomes import Rejected
-from rucket.state.registers import RegisterKind, find_register, put_register, record_change
+from rucket.state.regions.entities import find_entity, purge_entity
+from rucket.state.regions.registers import RegisterKind, find_register, put_register, record_change
 from rucket.state.rows import USER, find_access_key, find_user, find_user_name, prefix_end
 from rucket.state.users.legacy_users import inferred_facts
 from rucket.state.users.user_merging import (

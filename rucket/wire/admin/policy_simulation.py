@@ -19,9 +19,9 @@ from rucket.service.authorization.decision import Decision, decide
 from rucket.service.authorization.explanations import explain
 from rucket.service.identity.users import account_id_of, find_requester
 from rucket.service.s3.buckets import existing_bucket
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_object
-from rucket.state.version_aliases import resolve_version_id
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.version_aliases import resolve_version_id
 from rucket.wire.http.request_target import parse_query
 from rucket.wire.http.timestamps import format_basic
 from rucket.wire.s3.protocol.body import NO_BODY

@@ -20,8 +20,8 @@ from rucket.service.identity.service_key_permissions import authorize_key_action
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
 from rucket.service.identity.users import find_requester, has_owner, user_name_of
-from rucket.state.key_uses import last_use
-from rucket.state.service_keys import find_service_key
+from rucket.state.credentials.key_uses import last_use
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.required_actions import ACCESS, SERVICE_KEYS_PATH
 from rucket.wire.http.headers import parse_number
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
-    from rucket.state.service_keys import ServiceKey
+    from rucket.state.credentials.service_keys import ServiceKey
 
 _DEFAULT_LIMIT: Final = 100
 _LIMIT_MAX: Final = 500

@@ -9,9 +9,9 @@ from rucket.model.hlc import physical_ms_of
 from rucket.service.identity import iam
 from rucket.service.identity.key_blocks import is_key_blocked
 from rucket.service.identity.users import has_owner, user_name_of
-from rucket.state.key_uses import last_use
+from rucket.state.credentials.key_uses import last_use
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.rows import find_access_key, find_user
-from rucket.state.service_keys import find_service_key
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam import root_keys
 from rucket.wire.iam.admin_grants import authorize_grants_of

@@ -15,14 +15,14 @@ from rucket.service.identity.service_key_changes import apply_key_change
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
 from rucket.service.identity.users import has_owner
+from rucket.state.credentials.service_keys import OWNED_KEY, find_service_key
 from rucket.state.iam.kinds import values_of
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
-from rucket.state.service_keys import OWNED_KEY, find_service_key
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
     from rucket.service.identity.user_administration import NewAccessKey
-    from rucket.state.service_keys import ServiceKey
+    from rucket.state.credentials.service_keys import ServiceKey
     from rucket.wire.iam.call import Call
 
 _NAME: Final = "iam-access-key"

@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
     from rucket.model.records import User
     from rucket.ports.index import Snapshot
-    from rucket.state.entities import EntityKind
     from rucket.state.iam.kinds import Tag
     from rucket.state.iam.lookups import ResolvedRecord
+    from rucket.state.regions.entities import EntityKind
     from rucket.wire.iam.call import Call
 
     Keys = Mapping[str, tuple[str, ...]]

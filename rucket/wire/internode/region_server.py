@@ -59,7 +59,7 @@ from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.geo.watermarks import received_position, replicated_from_region
 from rucket.service.identity.root_key import root_key_checksum
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position

@@ -14,8 +14,8 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.records import BucketStatistics
 from rucket.service.authorization.visible_buckets import has_own_access, is_visible
 from rucket.service.s3.buckets import list_buckets
-from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import find_statistics
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.minio.call import LIST_ITEMS_MAX, Route
 from rucket.wire.minio.policies import to_minio_policy

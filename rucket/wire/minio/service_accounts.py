@@ -19,7 +19,7 @@ from rucket.service.identity.user_administration import new_access_key
 from rucket.service.identity.users import find_requester, has_owner
 from rucket.service.minio.policy_translation import is_empty_policy
 from rucket.service.sessions import revocation
-from rucket.state.service_keys import find_service_key
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.users.user_view import find_user_by_id
 from rucket.wire.admin.service_keys import expires_ms_of
 from rucket.wire.http.timestamps import format_iso8601
@@ -31,7 +31,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
     from rucket.policy.requester import Requester
-    from rucket.state.service_keys import ServiceKey
+    from rucket.state.credentials.service_keys import ServiceKey
     from rucket.wire.minio.call import AdminCall
 
 _NEVER: Final = datetime(1970, 1, 1, tzinfo=UTC)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import S3Error
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.wire.s3.exchange import close_chunks
 
 if TYPE_CHECKING:

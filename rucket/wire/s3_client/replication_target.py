@@ -42,9 +42,9 @@ from rucket.service.bucket_replication.targets import (
 )
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import open_object
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
-from rucket.state.object_lock import is_stricter
-from rucket.state.object_versions import find_version, name_of
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.versions.object_lock import is_stricter
+from rucket.state.versions.object_versions import find_version, name_of
 from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.s3.objects.object_request import ORIGINAL_VERSION_HEADER, REPLICATION_STATUS
 from rucket.wire.s3.protocol.header_text import encode_text

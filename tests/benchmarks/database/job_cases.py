@@ -34,7 +34,7 @@ from rucket.ports.jobs import JobName
 from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.service.s3.multipart import create_upload
-from rucket.state.tombstones import put_tombstone
+from rucket.state.versions.tombstones import put_tombstone
 from tests.benchmarks.database.meter import Cost, MeteredDatabase, MeteredNode
 from tests.benchmarks.growth import cases, cluster_cases
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, Server, key_of, running_server

@@ -55,7 +55,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.state.commands import Audited, CreateBucket, encode_command
 from rucket.state.rows import find_object
-from rucket.state.tombstones import put_tombstone
+from rucket.state.versions.tombstones import put_tombstone
 from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, key_of

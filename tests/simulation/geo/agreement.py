@@ -11,9 +11,9 @@ import msgspec
 
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
-from rucket.state.object_versions import name_of
 from rucket.state.rows import BUCKET, CONFLICT, CONTENT, OBJECT, bucket_prefix, prefix_end
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.object_versions import name_of
 from tests.simulation.final_checks import RowsDisagreeError
 from tests.simulation.geo.revocations import identities
 from tests.simulator.errors import SimulationError

@@ -40,7 +40,6 @@ from rucket.state.commands import (
     RenameObject,
     decode_command,
 )
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import noops_between
 from rucket.state.rows import (
     OBJECT,
@@ -52,7 +51,8 @@ from rucket.state.rows import (
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_note
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
-from rucket.state.tombstones import conflict_winner, find_tombstone
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import conflict_winner, find_tombstone
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.geo.revocations import IdentityHistory, identities
 from tests.simulator.errors import SimulationError

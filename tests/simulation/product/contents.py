@@ -18,7 +18,7 @@ from rucket.state.rows import (
     decode_ordered,
 )
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.tombstones import decode_history_key
+from rucket.state.versions.tombstones import decode_history_key
 from tests.simulation.product.lock_model import LEGAL_HOLD, Lock
 from tests.simulator.index import SimulatedSnapshot
 from tests.simulator.process import WALL_CLOCK_START_MS

@@ -21,7 +21,7 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.identity import user_administration, users
 from rucket.state.commands import MergeBucket
 from rucket.state.grants import ordering
-from rucket.state.master_keys import KeyState
+from rucket.state.keys.master_keys import KeyState
 from rucket.store.checkpoints import metadata_space, retention
 from rucket.store.checkpoints.metadata_space import MetadataSpace
 from rucket.store.reserve import Reserve

@@ -31,8 +31,8 @@ from rucket.state.commands import (
     RaiseClusterVersion,
     StreamNote,
 )
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import find_version
 from tests.unit.fakes import SETTINGS, FakeClock, FakeCommits, FakeIndex, FakeRandom, Node
 from tests.unit.state.applied_log import metadata
 

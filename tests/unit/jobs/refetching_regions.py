@@ -19,7 +19,7 @@ from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.state.commands import CreateBucket
-from rucket.state.object_versions import find_version
+from rucket.state.versions.object_versions import find_version
 from tests.unit.fakes import FakeBlobs, FakeRandom
 from tests.unit.jobs.compared_regions import Deployment, Region
 from tests.unit.state.applied_log import OWNER_ID

@@ -28,8 +28,8 @@ from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingChanges
 from rucket.service.geo.status import view_regions
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import JoinRegions, MoveContent, PutObject, RaiseClusterVersion
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.fakes import NOW_MS, SETTINGS, FakeBlobReader, Node
 from tests.unit.state.applied_log import FIRST_MS, AppliedLog, metadata
 

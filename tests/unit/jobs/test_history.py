@@ -16,7 +16,7 @@ from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, PairState, com
 from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
 from rucket.state.commands import JoinRegions, NoteStream, StreamNote
-from rucket.state.tombstones import find_tombstone, history_key, put_tombstone
+from rucket.state.versions.tombstones import find_tombstone, history_key, put_tombstone
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
 from tests.unit.state.applied_log import an_id
 

@@ -25,9 +25,8 @@ from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_no
 from rucket.service.geo.old_state import OldStateGuard
 from rucket.service.health_checks import HealthChecks
 from rucket.state import commands as c
-from rucket.state.master_key_usage import KeyUsage, key_usage, put_key_usage
-from rucket.state.master_keys import KeyState, key_state, master_keys
-from rucket.state.object_versions import find_version, name_of
+from rucket.state.keys.master_key_usage import KeyUsage, key_usage, put_key_usage
+from rucket.state.keys.master_keys import KeyState, key_state, master_keys
 from rucket.state.outcomes import Committed
 from rucket.state.rows import (
     CONFLICT,
@@ -37,6 +36,7 @@ from rucket.state.rows import (
     object_row_key,
 )
 from rucket.state.rules.encryption_rules import INACTIVE_KEY
+from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.service.actions import find, put, read
 from tests.unit.service.encryption.keys import data_key, ring
 from tests.unit.service.world import OWNER_ID, World

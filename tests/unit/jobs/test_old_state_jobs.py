@@ -28,8 +28,8 @@ from rucket.service.geo.key_histories import read_histories
 from rucket.service.geo.old_state import OldStateGuard
 from rucket.state import commands
 from rucket.state.job_controls import pause_job
-from rucket.state.object_versions import name_of
 from rucket.state.rows import applied_position
+from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.compared_regions import empty_regions
 from tests.unit.state.applied_log import OWNER_ID, an_id
 

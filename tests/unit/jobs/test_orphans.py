@@ -28,10 +28,10 @@ from rucket.state.commands import (
     RaiseClusterVersion,
 )
 from rucket.state.inspection.recount import all_rows
-from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed
 from rucket.state.rules import abandoned_blobs
 from rucket.state.rules.abandoned_blobs import UPLOAD_EXPIRED
+from rucket.state.versions.object_versions import name_of
 from tests.unit.service.world import World
 from tests.unit.state.applied_log import metadata
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from rucket.model.entities import Entity
 from rucket.model.records import IamUser, User
-from rucket.state.entities import put_entity
 from rucket.state.iam import kinds, links, user_facts
 from rucket.state.iam.indexing import index_record
 from rucket.state.iam.kinds import IamRecord, PolicyVersion, RecordType
+from rucket.state.regions.entities import put_entity
 from rucket.state.rows import qualified_user_name
 from rucket.state.users.user_merging import replace_user
 

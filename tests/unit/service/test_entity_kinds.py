@@ -19,7 +19,9 @@ from rucket.service.identity.iam_records import create_record
 from rucket.service.identity.key_wrapping import wrap_key
 from rucket.service.identity.users import find_requester
 from rucket.state.commands import MergeEntities, PutEntities
-from rucket.state.entities import ENTITY, EntityKind, entity_row_key, find_entity, latest_or_deleted
+from rucket.state.credentials.key_uses import KeyUse
+from rucket.state.credentials.service_keys import ServiceKeyRecord
+from rucket.state.credentials.session_kinds import SessionKey
 from rucket.state.entity_kinds import KINDS, without_repeated_grants
 from rucket.state.iam.kinds import (
     DEFAULT_VERSION,
@@ -34,11 +36,15 @@ from rucket.state.iam.kinds import (
 )
 from rucket.state.iam.user_facts import INACTIVE_KEY, MEMBERSHIP
 from rucket.state.inspection.row_contents import decode_row
-from rucket.state.key_uses import KeyUse
 from rucket.state.outcomes import Committed, Conflicted, Rejected
+from rucket.state.regions.entities import (
+    ENTITY,
+    EntityKind,
+    entity_row_key,
+    find_entity,
+    latest_or_deleted,
+)
 from rucket.state.rows import Codec
-from rucket.state.service_keys import ServiceKeyRecord
-from rucket.state.session_kinds import SessionKey
 from tests.unit.fakes import ROOT, SETTINGS, FakeIndex
 from tests.unit.service.replicating_sites import Site, Sites, settle
 

@@ -7,7 +7,7 @@ from rucket.model.objects.imports import ImportControl, RemoveVersion, UpdateVer
 from rucket.model.records import Content, Retention
 from rucket.service.imports.control import control_import
 from rucket.service.imports.passes import ImportPass
-from rucket.state.object_versions import name_of
+from rucket.state.versions.object_versions import name_of
 from tests.support.object_import import SOURCE, version
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket

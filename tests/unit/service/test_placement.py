@@ -8,7 +8,7 @@ from rucket.service.s3.copying import CopyPlan, copy_object
 from rucket.service.s3.multipart import UploadName, create_upload, pending_upload
 from rucket.service.s3.new_objects import metadata_of
 from rucket.state.commands import WriteCondition
-from rucket.state.placement import placement_group
+from rucket.state.versions.placement import placement_group
 from tests.unit.service.actions import DESCRIPTION, find, finder, put
 from tests.unit.service.world import OWNER_ID, World
 

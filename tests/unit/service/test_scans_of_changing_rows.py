@@ -14,7 +14,7 @@ from rucket.service.s3.version_listing import VersionQuery, list_versions
 from rucket.state import commands as c
 from rucket.state.inspection import blob_users
 from rucket.state.inspection.blob_users import BlobUserSearch
-from rucket.state.object_versions import find_version, name_of
+from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.service.actions import find
 from tests.unit.service.world import OWNER_ID, World
 

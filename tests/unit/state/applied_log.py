@@ -16,7 +16,6 @@ from rucket.state.commands import (
     CreateBucket,
     encode_command,
 )
-from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Committed, Outcome, RecentOutcomes
 from rucket.state.rows import (
     BUCKET,
@@ -30,6 +29,7 @@ from rucket.state.rows import (
     prefix_end,
     reference_count,
 )
+from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS
 from tests.unit.fakes import FakeIndex
 
 if TYPE_CHECKING:

@@ -28,9 +28,8 @@ from rucket.state.commands import (
     MergeVersion,
     decode_command,
 )
-from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed, Conflicted, noops_between
-from rucket.state.registers import RegisterKind, recorded_changes
+from rucket.state.regions.registers import RegisterKind, recorded_changes
 from rucket.state.rows import (
     BUCKET,
     OBJECT,
@@ -41,8 +40,9 @@ from rucket.state.rows import (
     find_user_name,
 )
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.tombstones import conflict_winner
 from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import conflict_winner
 from tests.unit.state.applied_log import AppliedLog, keys_of
 
 if TYPE_CHECKING:

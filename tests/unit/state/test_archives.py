@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.records import Restoration
-from rucket.state.archives import is_archived, request_restoration
 from rucket.state.outcomes import Rejected
+from rucket.state.versions.archives import is_archived, request_restoration
 from tests.unit.state.applied_log import metadata
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from rucket.ports.log import LogEntry
 from rucket.state import commands
 from rucket.state.changes import changes_of
 from rucket.state.command_properties import PROPERTIES, FullDisk, properties_of
+from rucket.state.credentials.key_uses import KEY_USE
+from rucket.state.credentials.service_keys import OWNED_KEY
+from rucket.state.credentials.session_kinds import REVOCATION
 from rucket.state.delivery.events import event_of
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.kinds import INLINE_POLICY, RECORD
-from rucket.state.key_uses import KEY_USE
 from rucket.state.rules.abandoned_blobs import COMMANDS_WITH_NEW_BLOBS
-from rucket.state.service_keys import OWNED_KEY
-from rucket.state.session_kinds import REVOCATION
 from rucket.state.space_use import consumes_space
 from tests.golden.values import COMMANDS
 

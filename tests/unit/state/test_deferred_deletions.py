@@ -25,9 +25,9 @@ from rucket.state.commands import (
     PutObject,
     PutPart,
 )
-from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import BUCKET, find_bucket, key_of_upload_row
+from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS
 from tests.unit.state.applied_log import (
     AppliedLog,
     an_id,

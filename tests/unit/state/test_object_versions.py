@@ -22,9 +22,9 @@ from rucket.state.commands import (
     RenameObject,
 )
 from rucket.state.inspection.row_contents import read_full_row, row_problems
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed, Conflicted, Rejected
 from rucket.state.rows import find_object
+from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.state.applied_log import AppliedLog, hlc_at, in_blobs, metadata, recount
 
 _KEYS = ("a", "a\0", "a/b")

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from rucket.state.placement import PLACEMENT_GROUP_COUNT, placement_group
+from rucket.state.versions.placement import PLACEMENT_GROUP_COUNT, placement_group
 
 
 @pytest.mark.parametrize(

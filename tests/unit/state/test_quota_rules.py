@@ -23,7 +23,7 @@ from rucket.model.records import (
 from rucket.ports.index import Table
 from rucket.recovery.report import VerifyReport
 from rucket.recovery.verify_index import IndexCheck
-from rucket.state import quota_counters
+from rucket.state.buckets import quota_counters
 from rucket.state.commands import (
     AbortMultipartUpload,
     ChosenPart,

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.ports.index import Table
-from rucket.state.references import acquire, all_in_use, release
 from rucket.state.rows import reference_count
+from rucket.state.versions.references import acquire, all_in_use, release
 from tests.unit.fakes import FakeIndex
 from tests.unit.state.applied_log import an_id, in_blobs, keys_of
 

@@ -44,8 +44,8 @@ from rucket.service.s3.ingest import applied_hlc
 from rucket.service.suspect_blobs import commit_notes, suspect_blobs, suspect_note
 from rucket.state.changes import VersionChange
 from rucket.state.inspection.recount import all_rows
-from rucket.state.object_versions import find_version
 from rucket.state.rows import STATISTICS, cluster_nodes, filter_referenced
+from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence

@@ -32,7 +32,7 @@ from rucket.service.geo.grant_order import (
     grants_waiting_for,
 )
 from rucket.service.geo.lane_progress import PROGRESS_KEY, LaneProgress
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import BucketChange, EntityChange, VersionChange
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import StreamNote

@@ -15,10 +15,9 @@ from rucket.state.changes import (
     UserChange,
     VersionChange,
 )
-from rucket.state.entities import ENTITY
 from rucket.state.iam.user_facts import USER_KINDS
-from rucket.state.object_versions import name_of
-from rucket.state.registers import RegisterKind, registers_of
+from rucket.state.regions.entities import ENTITY
+from rucket.state.regions.registers import RegisterKind, registers_of
 from rucket.state.rows import (
     BUCKET,
     OBJECT,
@@ -28,6 +27,7 @@ from rucket.state.rows import (
     prefix_end,
 )
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

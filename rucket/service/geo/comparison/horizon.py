@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import NULL_VERSION
 from rucket.service.geo.comparison.notes import recorded_horizon
-from rucket.state.causality import is_newer
-from rucket.state.expirations import EXPIRED
-from rucket.state.lock_history import last_locked_hlc
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import RegisterKind, find_register
+from rucket.state.regions.causality import is_newer
+from rucket.state.regions.registers import RegisterKind, find_register
 from rucket.state.rows import find_bucket
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.expirations import EXPIRED
+from rucket.state.versions.lock_history import last_locked_hlc
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import SentVersion

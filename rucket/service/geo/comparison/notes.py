@@ -8,7 +8,7 @@
                                      "purged"        the newest tombstone purged since then
                                      "members"       the regions to which "purged" applies
                                      "peer/" name    PairState
-                                     "returned"      see `rucket.state.returned_versions`
+                                     "returned"      see `rucket.state.regions.returned_versions`
 
 Only the tombstones of versions are purged. The records of deleted buckets, users, access keys and
 entities are kept forever. A purged tombstone can only have covered data from a region that
@@ -27,7 +27,7 @@ from rucket.model.records import Hlc, Record
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.returned_versions import returned_versions
+from rucket.state.regions.returned_versions import returned_versions
 from rucket.state.rows import Codec, next_bucket_id
 from rucket.state.rules.stream_rules import stream_note, stream_notes
 

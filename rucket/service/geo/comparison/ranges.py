@@ -16,7 +16,6 @@ import msgspec
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.ports.index import Table
 from rucket.service.identity.key_wrapping import export_entity
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -25,9 +24,9 @@ from rucket.state.changes import (
     UserChange,
     VersionChange,
 )
-from rucket.state.entities import ENTITY
-from rucket.state.object_versions import name_of
-from rucket.state.registers import RegisterKind
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.regions.entities import ENTITY
+from rucket.state.regions.registers import RegisterKind
 from rucket.state.rows import (
     OBJECT,
     REGISTER,
@@ -43,8 +42,9 @@ from rucket.state.rows import (
     version_row_key,
 )
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.tombstones import decode_history_key
 from rucket.state.users.user_merging import access_key_changed_hlc
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import decode_history_key
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata

@@ -9,13 +9,18 @@ from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.messages.comparison_messages import Gap
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.service.commits import new_commit_id
-from rucket.state.causality import version_vector_of
 from rucket.state.commands import DeleteBucket, MergeRemoval
-from rucket.state.lock_history import with_terms
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
+from rucket.state.regions.causality import version_vector_of
 from rucket.state.rows import find_bucket
-from rucket.state.version_removal import Request, checks_removals, lifted_locks, lock_refusal
+from rucket.state.versions.lock_history import with_terms
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.version_removal import (
+    Request,
+    checks_removals,
+    lifted_locks,
+    lock_refusal,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
 
 _logger = logging.getLogger(__name__)
 

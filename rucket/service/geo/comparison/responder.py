@@ -22,8 +22,8 @@ from rucket.service.geo.comparison.ranges import ROWS_PER_RANGE, read_page
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.refetch.serving import serve_data
 from rucket.service.geo.refetch.status import data_status, describe_loss
-from rucket.state.entities import supports_entities
 from rucket.state.job_controls import read_job_controls
+from rucket.state.regions.entities import supports_entities
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
 

@@ -19,13 +19,11 @@ from rucket.service.geo.comparison.horizon import HorizonCheck
 from rucket.service.geo.comparison.notes import baseline_hlc, purge_horizon
 from rucket.service.geo.comparison.ranges import immutable_fields
 from rucket.service.identity.key_wrapping import import_entity
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES, deletion_hlc
-from rucket.state.entities import find_entity
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.user_facts import USER_KINDS
-from rucket.state.null_versions import outranks
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import RegisterKind, recorded_changes
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES, deletion_hlc
+from rucket.state.regions.entities import find_entity
+from rucket.state.regions.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_access_key, find_bucket, find_statistics
 from rucket.state.rules.bucket_merging import bucket_state, is_merge_needed, removed_hlc_of
 from rucket.state.rules.version_merging import (
@@ -34,15 +32,17 @@ from rucket.state.rules.version_merging import (
     merge_need_of,
     merged_attributes,
 )
-from rucket.state.tombstones import (
+from rucket.state.users.user_merging import access_key_changed_hlc
+from rucket.state.users.user_view import deleted_hlc_of, find_user_by_id, is_obsolete_fact
+from rucket.state.versions.null_versions import outranks
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import (
     applies_to_bucket,
     defeats_deletion,
     find_tombstone,
     is_deleted_by,
     is_known,
 )
-from rucket.state.users.user_merging import access_key_changed_hlc
-from rucket.state.users.user_view import deleted_hlc_of, find_user_by_id, is_obsolete_fact
 
 if TYPE_CHECKING:
     from rucket.model.entities import Entity

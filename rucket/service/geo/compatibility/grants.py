@@ -18,14 +18,14 @@ from rucket.model.messages.region_messages import (
     SentVersion,
 )
 from rucket.service.geo.early_changes import with_attributes, without_gaps
-from rucket.state.access_effects import (
+from rucket.state.access.access_effects import (
     is_credential,
     may_attribute_overtake,
     may_document_overtake,
     revokes,
     revokes_user,
 )
-from rucket.state.lock_history import lock_attribute_of
+from rucket.state.versions.lock_history import lock_attribute_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.feature_versions import HOLDS_VERSION
 from rucket.service.geo.comparison.notes import pair_state
-from rucket.state.entities import supports_entities
+from rucket.state.regions.entities import supports_entities
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import RegionHandshake

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
 from rucket.model.messages.region_messages import SentVersion
-from rucket.state.tombstones import defeats_deletion
+from rucket.state.versions.tombstones import defeats_deletion
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

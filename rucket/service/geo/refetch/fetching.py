@@ -41,9 +41,9 @@ from rucket.service.geo.refetch.stored_versions import (
 )
 from rucket.service.s3.ingest import applied_hlc, commit_new_blobs, discard
 from rucket.state.commands import MoveExtent
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
 from rucket.state.rows import find_object_with_content, object_row_key, version_row_key
+from rucket.state.versions.object_versions import find_version, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence

@@ -35,8 +35,8 @@ from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.s3.version_lookup import look_up_version
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import find_version
 from rucket.wire.s3.cross_region.forwarding import (
     buffer_body,
     buffer_response,

@@ -17,8 +17,8 @@ from rucket.model.errors import InvalidArgument, MetadataTooLarge
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.model.records import UNDECODABLE
 from rucket.service.s3.rewriting import Rewrite, concurrent_change_error, rewrite
-from rucket.state.object_versions import find_version
-from rucket.state.revisions import revision_of
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.revisions import revision_of
 from rucket.wire.http.headers import collect_content_headers
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.extensions.rewrite_access import authorize_write, readable_source

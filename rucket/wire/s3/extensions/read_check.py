@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.objects.encryption import SSE_C, decode_encryption_record
 from rucket.service.authorization.decision import decide
-from rucket.state.archives import is_archived
+from rucket.state.versions.archives import is_archived
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:

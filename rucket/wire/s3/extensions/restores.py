@@ -14,7 +14,7 @@ from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.key_history import ExpiredHistory
 from rucket.service.s3.prefix_restore import KeyAction, PrefixRestore
 from rucket.service.s3.prefix_scan import Cursor, Selection
-from rucket.state.archives import is_archived
+from rucket.state.versions.archives import is_archived
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.extensions.restore_times import format_restore_time, parse_restore_time

@@ -3,7 +3,7 @@
 A move within an unversioned bucket is normally an atomic rename. Any other move commits the copy
 first, and then deletes the source only if it is unchanged. An interruption can therefore leave both
 objects, but never neither. The two halves name each other, so that the same holds in other regions
-(`rucket.state.moves`).
+(`rucket.state.versions.moves`).
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ from rucket.service.s3.rewriting import Rewrite, commit_rewrite, concurrent_chan
 from rucket.service.s3.versions import written_version_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import WriteCondition
-from rucket.state.moves import former_name
-from rucket.state.object_versions import name_of
-from rucket.state.placement import placement_group
-from rucket.state.revisions import revision_of
 from rucket.state.rows import find_object
 from rucket.state.rules.object_rules import ANY_ETAG
+from rucket.state.versions.moves import former_name
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.placement import placement_group
+from rucket.state.versions.revisions import revision_of
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.extensions.rewrite_access import authorize_write, implied_request
 from rucket.wire.s3.objects.copy_request import CopySourceRequest
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _SOURCE: Final = "x-amz-copy-source"

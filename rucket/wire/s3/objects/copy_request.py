@@ -19,8 +19,8 @@ from rucket.service.authorization.required_actions import action_of
 from rucket.service.s3.buckets import check_expected_owner, existing_bucket
 from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.versions import accessible_object
-from rucket.state.archives import is_archived
-from rucket.state.version_aliases import resolve_version_id
+from rucket.state.versions.archives import is_archived
+from rucket.state.versions.version_aliases import resolve_version_id
 from rucket.wire.s3.protocol.copy_source import CopySource, parse_copy_source
 from rucket.wire.s3.protocol.preconditions import COPY_SOURCE, Verdict, parse_preconditions
 from rucket.wire.s3.protocol.request_conditions import access_of

@@ -21,8 +21,8 @@ from rucket.model.buckets.compatibility import compatibility_of, strip_slashes
 from rucket.model.errors import NoSuchUpload, S3Error
 from rucket.service.index_prefetch import for_each_lookup
 from rucket.service.s3.multipart import parse_upload_id
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket, find_upload
+from rucket.state.versions.object_versions import find_version
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 
 if TYPE_CHECKING:

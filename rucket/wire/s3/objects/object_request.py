@@ -36,9 +36,9 @@ from rucket.service.s3.new_objects import NO_ACL, ObjectDescription, RequestedAc
 from rucket.service.s3.version_lookup import look_up_version
 from rucket.service.s3.versions import accessible_metadata
 from rucket.state.commands import WriteCondition
-from rucket.state.object_lock import COMPLIANCE, GOVERNANCE
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket, find_completed_upload, find_upload
+from rucket.state.versions.object_lock import COMPLIANCE, GOVERNANCE
+from rucket.state.versions.object_versions import find_version
 from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.http.headers import collect_content_headers, parse_number
 from rucket.wire.s3.objects.permissions import (

@@ -15,9 +15,9 @@ from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.status import WORST_FIRST, replication_status
 from rucket.service.geo.arrival import arrival_status
 from rucket.service.s3.lifecycle_rules import abort_of, expiration_of
-from rucket.state.archives import restoration_at
-from rucket.state.object_versions import name_of
 from rucket.state.rows import find_object
+from rucket.state.versions.archives import restoration_at
+from rucket.state.versions.object_versions import name_of
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.http.timestamps import format_http_date
 from rucket.wire.s3.objects.object_request import (

@@ -16,7 +16,7 @@ from rucket.service.authorization.required_actions import (
     response_rules,
     rules_for,
 )
-from rucket.state.object_versions import find_version
+from rucket.state.versions.object_versions import find_version
 from rucket.wire.s3.protocol.access_control import ACL_HEADERS
 from rucket.wire.s3.protocol.request_conditions import access_of
 

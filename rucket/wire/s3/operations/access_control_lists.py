@@ -14,7 +14,7 @@ from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.s3 import buckets
 from rucket.service.s3.new_objects import make_acl
 from rucket.service.s3.versions import change_object
-from rucket.state.access_effects import grants_to_others
+from rucket.state.access.access_effects import grants_to_others
 from rucket.state.commands import ObjectChanges
 from rucket.wire.s3.objects.object_request import (
     accessible_version,

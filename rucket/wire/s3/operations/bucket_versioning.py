@@ -14,7 +14,7 @@ from rucket.model.errors import (
     OperationNotImplemented,
 )
 from rucket.service.s3 import buckets
-from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response

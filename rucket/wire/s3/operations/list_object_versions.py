@@ -9,9 +9,9 @@ from rucket.model.objects.imports import IMPORT
 from rucket.model.records import NULL_VERSION
 from rucket.service.index_prefetch import read_index
 from rucket.service.s3.version_listing import BEFORE_ALL, ListedVersion, VersionQuery, list_versions
-from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import applied_position
-from rucket.state.version_aliases import resolve_version_id
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.version_aliases import resolve_version_id
 from rucket.wire.s3.objects.listed_metadata import version_elements, wants_metadata
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.listings import (

@@ -21,7 +21,7 @@ from rucket.model.records import Retention
 from rucket.service.s3.new_objects import records_released_holds
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
-from rucket.state.lock_history import retention_at
+from rucket.state.versions.lock_history import retention_at
 from rucket.wire.http.timestamps import format_exact_iso8601
 from rucket.wire.s3.objects.object_request import (
     LEGAL_HOLD,

@@ -16,7 +16,7 @@ from rucket.service.notifications.origins import caused_by
 from rucket.service.s3 import objects
 from rucket.service.s3.admission import Admission, WritePlan
 from rucket.service.s3.new_objects import new_metadata
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.s3.objects.form_upload import FormFile, FormUpload
 from rucket.wire.s3.objects.leading_slashes import resolve_key

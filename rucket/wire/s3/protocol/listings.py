@@ -10,8 +10,8 @@ from rucket.model.errors import InvalidArgument
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES
 from rucket.ports.index import Table, preload
 from rucket.service.identity.users import display_name_of
-from rucket.state.archives import restoration_at
 from rucket.state.rows import find_object, object_row_key
+from rucket.state.versions.archives import restoration_at
 from rucket.wire.http.timestamps import format_iso8601
 
 if TYPE_CHECKING:

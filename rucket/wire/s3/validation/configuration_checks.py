@@ -34,7 +34,7 @@ from rucket.policy.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import ACLS_IGNORED, ignores_acls
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.service.s3.new_objects import make_acl
-from rucket.state.object_versions import VERSIONING_ENABLED
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.validation.configurations import (
     BUCKET_TAGS_MAX,
     check_cors_rules,

@@ -29,8 +29,8 @@ from rucket.model.errors import (
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.identity.users import account_id_of
-from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import find_bucket
+from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.validation.lifecycle import RULE_ID_LENGTH_MAX
 

@@ -8,7 +8,7 @@ from rucket.database.reads.split_reader import SplitIndexReader
 from rucket.model.errors import CorruptionError
 from rucket.ports.index import SMALL_TABLES, Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH
+from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
 from rucket.state.rows import APPLIED, applied_position
 from tests.unit.database.reads.index_database import IndexDatabase
 from tests.unit.fakes import FakeIndex

@@ -11,7 +11,7 @@ from rucket.database.reads.partial_snapshots import RowsNeededError
 from rucket.model.errors import CorruptionError
 from rucket.ports.database import DatabaseUnavailableError, stored_key
 from rucket.ports.index import LARGE_TABLES, KeyGrouping, Table, preload
-from rucket.state.authorization_epoch import AUTHORIZATION_EPOCH
+from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
 
 KEYS = [b"%03d" % number for number in range(200)]
 

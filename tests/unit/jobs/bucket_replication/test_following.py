@@ -29,7 +29,6 @@ from rucket.service.bucket_replication.targets import TargetUnavailableError
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.versions import change_object
-from rucket.state.causality import LOCAL_MUTABLE_ATTRIBUTES, REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.commands import (
     EndStream,
     MergeBucket,
@@ -38,9 +37,10 @@ from rucket.state.commands import (
     PutBucketConfiguration,
     PutObject,
 )
-from rucket.state.object_lock import NO_RETENTION
-from rucket.state.object_versions import name_of
+from rucket.state.regions.causality import LOCAL_MUTABLE_ATTRIBUTES, REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.rules.stream_rules import stream_positions
+from rucket.state.versions.object_lock import NO_RETENTION
+from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
 from tests.unit.service.actions import put
 from tests.unit.service.world import OWNER_ID

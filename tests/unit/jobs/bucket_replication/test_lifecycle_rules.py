@@ -21,7 +21,7 @@ from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.commands import JoinRegions
-from rucket.state.object_versions import name_of
+from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, ReplicatedWorld
 from tests.unit.service.actions import put
 

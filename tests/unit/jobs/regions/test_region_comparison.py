@@ -25,10 +25,10 @@ from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.iam.user_facts import DISABLED
 from rucket.state.job_controls import pause_job
-from rucket.state.object_versions import name_of
 from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.stream_rules import delete_stream
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import find_tombstone
 from tests.simulation.geo.agreement import shown
 from tests.unit.jobs.compared_regions import INTERVAL_S, empty_regions
 from tests.unit.state.applied_log import OWNER_ID

@@ -39,8 +39,8 @@ from rucket.service.geo.refetch.stored_versions import StoredVersion, identity_o
 from rucket.service.suspect_blobs import STREAM
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.job_controls import pause_job
-from rucket.state.object_versions import name_of
 from rucket.state.rules.stream_rules import delete_stream, stream_notes
+from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.refetching_regions import regions_with_bucket
 
 THREE = ("ap", "eu", "us")

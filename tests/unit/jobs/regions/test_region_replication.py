@@ -24,6 +24,7 @@ from rucket.service.geo.arrival import arrival_status
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.stream_notes import STATE_KEY, decode_state
 from rucket.service.region_support import regions_without_iam_records
+from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.commands import (
     JoinRegions,
     MergeVersion,
@@ -31,7 +32,6 @@ from rucket.state.commands import (
     PutObject,
     RaiseClusterVersion,
 )
-from rucket.state.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.rows import find_bucket, find_object
 from rucket.state.rules.stream_rules import stream_note
 from tests.unit.fakes import NOW_MS, SETTINGS, Node

@@ -7,10 +7,10 @@ from rucket.service.identity.user_administration import UserRequest
 from rucket.service.identity.users import find_requester
 from rucket.service.sessions.revocation import revoke_user
 from rucket.state.commands import PutEntities
+from rucket.state.credentials.key_uses import KEY_USE, KeyUse, instance_of
+from rucket.state.credentials.session_kinds import SESSION_KEY, SessionKey
 from rucket.state.iam.kinds import GROUP_DISABLED
-from rucket.state.key_uses import KEY_USE, KeyUse, instance_of
 from rucket.state.rows import find_user
-from rucket.state.session_kinds import SESSION_KEY, SessionKey
 from tests.unit.wire.iam_client import S3_FULL, Iam, document, service_model, trusting
 
 _ACTIONS = """

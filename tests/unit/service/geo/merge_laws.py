@@ -17,10 +17,10 @@ from rucket.model.messages.region_messages import (
 from rucket.model.records import BucketState
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges
-from rucket.state.last_access_settings import LAST_ACCESS_SETTING, settings_in
-from rucket.state.lock_history import has_locks
-from rucket.state.tombstones import defeats_deletion
+from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.users.user_view import deleted_hlc_of
+from rucket.state.versions.lock_history import has_locks
+from rucket.state.versions.tombstones import defeats_deletion
 
 
 class LiveVersion(NamedTuple):

@@ -9,9 +9,9 @@ import pytest
 from rucket.model.buckets.configurations import CORS, POLICY
 from rucket.model.records import Content
 from rucket.service.geo.incoming import IncomingChanges
+from rucket.state.buckets.last_access_settings import ACCESS_DOCUMENTS
 from rucket.state.changes import BucketChange
 from rucket.state.commands import CreateBucket, DeleteBucket, PutBucketConfiguration, PutObject
-from rucket.state.last_access_settings import ACCESS_DOCUMENTS
 from rucket.state.rows import find_bucket
 from tests.unit.service.replicating_sites import Site, Sites, settle
 from tests.unit.state.applied_log import OWNER_ID, metadata

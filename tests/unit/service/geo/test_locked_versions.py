@@ -9,10 +9,10 @@ from rucket.ports.index import Table
 from rucket.service.geo.conflicts import list_conflicts, restore_conflict
 from rucket.state import commands
 from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.lock_history import without_lifting
-from rucket.state.object_lock import NO_RETENTION
-from rucket.state.object_versions import name_of
-from rucket.state.tombstones import conflicts_of, find_tombstone
+from rucket.state.versions.lock_history import without_lifting
+from rucket.state.versions.object_lock import NO_RETENTION
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import conflicts_of, find_tombstone
 from tests.unit.jobs.compared_regions import empty_regions
 from tests.unit.service.geo.merge_laws import capture, merge, replicated_state
 from tests.unit.service.replicating_sites import settle

@@ -19,11 +19,11 @@ from rucket.model.messages.region_messages import SentEntity, SentRemoval, SentV
 from rucket.model.records import NULL_VERSION, Retention
 from rucket.service.identity import iam, user_administration
 from rucket.service.identity.users import find_requester
-from rucket.state.causality import had_seen
 from rucket.state.entity_kinds import KINDS
-from rucket.state.object_lock import NO_RETENTION
-from rucket.state.object_versions import name_of
+from rucket.state.regions.causality import had_seen
 from rucket.state.users.user_view import deleted_hlc_of
+from rucket.state.versions.object_lock import NO_RETENTION
+from rucket.state.versions.object_versions import name_of
 from tests.unit.service.geo.identity_changes import change_identity
 from tests.unit.service.geo.merge_laws import (
     capture,

@@ -9,9 +9,9 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.move_links import find_dependent_deletions
 from rucket.state import commands
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.object_versions import name_of
 from rucket.state.rows import find_bucket, find_object
-from rucket.state.tombstones import EARLIER_MOVES_MAX, find_tombstone
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.tombstones import EARLIER_MOVES_MAX, find_tombstone
 from tests.unit.service.replicating_sites import Sites, settle
 from tests.unit.service.site_buckets import METADATA
 

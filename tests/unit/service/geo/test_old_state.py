@@ -24,10 +24,10 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.cluster_version import CLUSTER_VERSION
-from rucket.state.expirations import EXPIRED
-from rucket.state.object_versions import name_of
 from rucket.state.rows import find_access_key
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.expirations import EXPIRED
+from rucket.state.versions.object_versions import name_of
 from tests.unit.fakes import FakeCommits
 from tests.unit.jobs.compared_regions import Region, empty_regions
 from tests.unit.state.applied_log import OWNER_ID, metadata

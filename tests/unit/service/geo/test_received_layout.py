@@ -14,7 +14,7 @@ from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.refetch.stored_versions import StoredVersion
 from rucket.service.geo.sending import PieceSender, send_in_pieces
 from rucket.state.changes import VersionChange
-from rucket.state.object_versions import name_of
+from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.refetching_regions import regions_with_bucket
 
 MIB = 1024 * 1024

@@ -6,7 +6,7 @@ from rucket.model.records import Content
 from rucket.service.geo.full_sync import FullSync
 from rucket.state.changes import VersionChange
 from rucket.state.commands import DeleteObject, PutBucketVersioning, PutObject
-from rucket.state.object_versions import find_version, name_of
+from rucket.state.versions.object_versions import find_version, name_of
 from tests.unit.state.applied_log import AppliedLog, metadata
 
 

@@ -13,8 +13,8 @@ from rucket.ports.log import LogEntry
 from rucket.service.commits import committed
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.state import commands
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.tombstones import conflicts_of
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import conflicts_of
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import METADATA, SiteBucket
 

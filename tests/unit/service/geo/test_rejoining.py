@@ -17,10 +17,10 @@ from rucket.service.geo.rejoining import DetachedCommits, records_changes
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.changes import VersionChange
-from rucket.state.expirations import rules_digest
-from rucket.state.object_versions import name_of
-from rucket.state.revisions import revision_of
 from rucket.state.rows import find_access_key, find_bucket, find_object, find_user
+from rucket.state.versions.expirations import rules_digest
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.revisions import revision_of
 from tests.support.object_import import version
 from tests.unit.fakes import SETTINGS
 from tests.unit.service.replicating_sites import Sites

@@ -11,8 +11,8 @@ from rucket.jobs.garbage import ORPHAN_AGE_MS_MIN
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError
 from rucket.service.s3.content_moving import move_to_class
 from rucket.state.commands import DeleteObject
-from rucket.state.object_versions import name_of
 from rucket.state.rows import reference_count
+from rucket.state.versions.object_versions import name_of
 from tests.unit.fakes import FakeClock
 from tests.unit.service.actions import find, read
 from tests.unit.service.payloads import content

@@ -12,7 +12,6 @@ from rucket.ports.index import Table
 from rucket.service.s3 import upload_listing, version_listing
 from rucket.service.s3.upload_listing import UploadQuery, list_uploads
 from rucket.service.s3.version_listing import VersionQuery, list_versions
-from rucket.state.object_versions import name_of
 from rucket.state.rows import (
     CONTENT,
     OBJECT,
@@ -21,6 +20,7 @@ from rucket.state.rows import (
     upload_row_key,
     version_row_key,
 )
+from rucket.state.versions.object_versions import name_of
 from tests.unit.fakes import Node
 from tests.unit.state.applied_log import metadata
 

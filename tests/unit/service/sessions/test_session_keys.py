@@ -19,7 +19,7 @@ from rucket.service.sessions.key_rotation import RETENTION_MS, ROTATION_INTERVAL
 from rucket.service.sessions.revocation import revoke_user
 from rucket.service.sessions.session_requesters import key_origin
 from rucket.service.sessions.tokens import Link, SessionClaims, key_id_of, new_access_key_id
-from rucket.state.session_kinds import SESSION_KEY
+from rucket.state.credentials.session_kinds import SESSION_KEY
 from tests.unit.fakes import ROOT
 from tests.unit.service.replicating_sites import Site, Sites, settle
 

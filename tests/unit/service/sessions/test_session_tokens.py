@@ -12,7 +12,7 @@ from rucket.service.identity.service_keys import (
 )
 from rucket.service.identity.user_administration import NewAccessKey
 from rucket.service.sessions import credentials
-from rucket.state.service_keys import find_service_key
+from rucket.state.credentials.service_keys import find_service_key
 from tests.unit.fakes import ALICE, BOB, NOW_MS, ROOT
 from tests.unit.service.sessions.store import ISSUER, Caller, Store, policy, reading
 

@@ -18,9 +18,9 @@ from rucket.state.commands import (
     PutObject,
     PutPart,
 )
-from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.rows import find_bucket, owner_prefix
+from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS
 from tests.unit.state.applied_log import (
     OTHER_OWNER_ID,
     OWNER_ID,

@@ -28,7 +28,7 @@ from rucket.state.commands import (
 )
 from rucket.state.outcomes import Committed, Conflicted
 from rucket.state.rows import find_object_with_content, object_row_key
-from rucket.state.tombstones import conflicts_of
+from rucket.state.versions.tombstones import conflicts_of
 from tests.unit.state.applied_log import AppliedLog, an_id, in_blobs, keys_of, metadata, recount
 
 KEY = object_row_key(1, "a")

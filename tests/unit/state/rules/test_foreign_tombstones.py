@@ -5,7 +5,7 @@ import pytest
 from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import DeleteBucket, MergeRemoval, RaiseClusterVersion
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.tombstones import find_tombstone
 from tests.unit.state.applied_log import OWNER_ID, AppliedLog
 
 

@@ -27,8 +27,7 @@ from rucket.state.commands import (
     PutObject,
     PutUser,
 )
-from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import RegisterKind, registers_of
+from rucket.state.regions.registers import RegisterKind, registers_of
 from rucket.state.rows import (
     TOMBSTONE,
     find_access_key,
@@ -39,7 +38,8 @@ from rucket.state.rows import (
 )
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
-from rucket.state.tombstones import conflicts_of
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import conflicts_of
 from tests.unit.state.applied_log import OTHER_OWNER_ID, OWNER_ID, keys_of, metadata, recount
 from tests.unit.state.joined_regions import Region
 

@@ -23,10 +23,10 @@ from rucket.state.commands import (
     PutPart,
     WriteCondition,
 )
-from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.rows import find_completed_upload, find_object_with_content, find_upload
 from rucket.state.rules.multipart_rules import COMPLETED_UPLOAD_RETENTION_MS
+from rucket.state.versions.deferred_deletions import REMOVAL_LIMITS
 from tests.unit.state.applied_log import (
     OWNER_ID,
     AppliedLog,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.ports.index import Table
-from rucket.state import quota_counters
+from rucket.state.buckets import quota_counters
 from rucket.state.cluster_version import CLUSTER_VERSION
 from tests.unit.in_process_client import Transfer
 from tests.unit.wire.app_setting import Setting

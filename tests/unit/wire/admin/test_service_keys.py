@@ -14,10 +14,10 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.identity import iam
 from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.identity.users import find_credentials, find_requester
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import EntityChange
-from rucket.state.key_uses import HOUR_MS
-from rucket.state.service_keys import PROPERTIES, SERVICE_KEY, find_service_key
+from rucket.state.credentials.key_uses import HOUR_MS
+from rucket.state.credentials.service_keys import PROPERTIES, SERVICE_KEY, find_service_key
 from rucket.wire.http.timestamps import format_iso8601
 from tests.unit.fakes import ALICE, BOB, NOW_MS, ROOT, SETTINGS
 from tests.unit.service.replicating_sites import Site, Sites, settle

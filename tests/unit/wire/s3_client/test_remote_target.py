@@ -19,7 +19,7 @@ from rucket.service.bucket_replication.targets import (
     TargetFailedError,
     TargetUnavailableError,
 )
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.wire.s3_client import replication_target
 from rucket.wire.s3_client.peer import S3Peer, WrongRegionError
 from rucket.wire.s3_client.replication_target import RemoteTarget

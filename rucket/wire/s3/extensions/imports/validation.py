@@ -13,7 +13,7 @@ from rucket.model.names import check_object_key
 from rucket.model.objects.checksums import ChecksumAlgorithm, ChecksumType
 from rucket.model.objects.imports import PutVersion, RemoveVersion
 from rucket.model.records import UNDECODABLE
-from rucket.state.object_lock import COMPLIANCE, GOVERNANCE
+from rucket.state.versions.object_lock import COMPLIANCE, GOVERNANCE
 from rucket.validation.configurations import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.http.headers import collect_content_headers
 from rucket.wire.s3.protocol.checksums import parse_digest

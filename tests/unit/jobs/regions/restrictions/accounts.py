@@ -13,9 +13,9 @@ from rucket.service.identity.users import find_credentials
 from rucket.service.minio.users import put_access_key
 from rucket.state import commands
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.grants.pending_grants import pending_grants
 from rucket.state.rows import find_access_key, find_user
-from rucket.state.service_keys import find_service_key
 from tests.unit.jobs.regions.restrictions.lanes import connected, deliver_all
 from tests.unit.wire.iam_client import Iam, document
 

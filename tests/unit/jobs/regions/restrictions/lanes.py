@@ -26,8 +26,8 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.stream_notes import STREAM_PREFIX
 from rucket.state import commands
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
-from rucket.state.object_versions import find_version
 from rucket.state.rows import applied_position, find_bucket
+from rucket.state.versions.object_versions import find_version
 from tests.unit.service.site_buckets import METADATA
 
 OWNER = METADATA.owner_id

@@ -28,9 +28,9 @@ from rucket.state.changes import BucketChange, VersionChange, changes_of
 from rucket.state.commands import DeleteBucket, EndStream, StreamNote
 from rucket.state.grants.ordering import EARLIER_STATES_MAX
 from rucket.state.grants.pending_grants import pending_grants
-from rucket.state.object_versions import name_of
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import bucket_state
+from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.regions.restrictions.lanes import OWNER, acl, connected, deliver_all, public
 from tests.unit.service.site_buckets import METADATA
 

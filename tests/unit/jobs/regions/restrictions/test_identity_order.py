@@ -13,9 +13,9 @@ from rucket.service.sessions.assume_role import Caller, assume_role, get_session
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.service.sessions.revocation import revoke_session
 from rucket.service.sessions.session_requests import SessionRequest
-from rucket.state.access_effects import ATTRIBUTE_EFFECTS, DOCUMENT_EFFECTS, ENTITY_EFFECTS
-from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.access.access_effects import ATTRIBUTE_EFFECTS, DOCUMENT_EFFECTS, ENTITY_EFFECTS
 from rucket.state.entity_kinds import KINDS
+from rucket.state.regions.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from tests.unit.jobs.regions.restrictions.accounts import ADA, TEAM, Account, listing
 from tests.unit.jobs.regions.restrictions.lanes import deliver_all
 from tests.unit.wire.iam_client import Iam, document, trusting

@@ -13,8 +13,8 @@ from rucket.service.minio.users import set_user_disabled
 from rucket.service.sessions.assume_role import Caller, get_session_token
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.service.sessions.session_requests import SessionRequest
+from rucket.state.credentials.service_keys import find_service_key
 from rucket.state.grants.pending_grants import pending_grants
-from rucket.state.service_keys import find_service_key
 from tests.unit.jobs.regions.restrictions.accounts import (
     ADA,
     NEW,

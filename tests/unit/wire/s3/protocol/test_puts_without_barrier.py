@@ -11,7 +11,7 @@ import pytest
 from rucket.model.errors import CommitUnknownError
 from rucket.service.commits import new_commit_id
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.state.authorization_epoch import authorization_epoch
+from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.commands import ChangeClusterNode, PutObject
 from rucket.wire.app import make_app
 from rucket.wire.s3.protocol.put_guard import PROVISIONAL_BODY_BYTES_MAX

@@ -56,6 +56,6 @@ async def test_a_running_import_refuses_additions(begin):
 
 async def test_additions_need_cluster_version_7(begin, monkeypatch):
     destination = await _finished(begin, version("a", "1"))
-    monkeypatch.setattr("rucket.state.import_access.cluster_version", lambda _: 6)
+    monkeypatch.setattr("rucket.state.buckets.import_access.cluster_version", lambda _: 6)
 
     assert await destination.apply(version("b", "1")) == "InvalidBucketState"

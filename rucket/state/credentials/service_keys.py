@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from rucket.model.errors import EntityAlreadyExists
 from rucket.model.feature_versions import SERVICE_KEYS_VERSION
 from rucket.model.records import Record
-from rucket.state.entities import (
+from rucket.state.outcomes import Rejected
+from rucket.state.regions.entities import (
     EntityKind,
     find_entity,
     is_deletion,
@@ -23,7 +24,6 @@ from rucket.state.entities import (
     latest_or_present,
     put_entity,
 )
-from rucket.state.outcomes import Rejected
 from rucket.state.rows import Codec, find_access_key
 
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ from rucket.model.feature_versions import ADMISSION_VERSION, ARRIVALS_VERSION, I
 from rucket.model.identifiers.imported_ids import is_imported_from
 from rucket.model.objects.imports import ADDITIONS, IMPORT, import_of, is_importing
 from rucket.ports.index import Table
-from rucket.state.bucket_scan import buckets_with
+from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.outcomes import Rejected
-from rucket.state.restore_notes import is_restored_region
+from rucket.state.regions.restore_notes import is_restored_region
 from rucket.state.rows import (
     JOINED_REGION_NAME,
     find_bucket,

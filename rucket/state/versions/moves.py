@@ -12,14 +12,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.records import NULL_VERSION, Move, VersionName
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.object_versions import find_version
+from rucket.state.versions.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.commands import RenameObject
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.object_versions import Version
 
 FormerName = tuple[str, VersionName]
 

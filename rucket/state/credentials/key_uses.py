@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import KEY_USES_VERSION
 from rucket.model.records import Record
-from rucket.state.entities import EntityKind, latest_or_deleted, put_entity
+from rucket.state.credentials.service_keys import SERVICE_KEY
+from rucket.state.regions.entities import EntityKind, latest_or_deleted, put_entity
 from rucket.state.rows import Codec, find_access_key
-from rucket.state.service_keys import SERVICE_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -82,7 +82,7 @@ class EntityKind(Generic[T]):
             depend on the order in which states arrive.
         since_version: The first cluster version that supports the kind.
         affects_authorization: Whether a permission may depend on the kind. If so, every write
-            advances the authorization epoch (`rucket.state.authorization_epoch`).
+            advances the authorization epoch (`rucket.state.access.authorization_epoch`).
         repeat_rule: Whether a value is written even if the entity already has it. Such a write
             overrides changes that have not yet arrived from other regions, so only restrictions
             qualify. Use `bool` for a flag that restricts access.

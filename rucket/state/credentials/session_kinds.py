@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from rucket.model.feature_versions import SESSIONS_VERSION
 from rucket.model.records import Record
-from rucket.state.entities import (
+from rucket.state.regions.entities import (
     EntityKind,
     latest_or_deleted,
     latest_or_present,

@@ -18,16 +18,16 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.objects.imports import is_importing
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
-from rucket.state.object_versions import (
+from rucket.state.outcomes import Rejected
+from rucket.state.rows import OBJECT, find_bucket, prefix_end, version_row_key, versions_prefix
+from rucket.state.versions.object_versions import (
     VERSIONING_SUSPENDED,
     find_version,
     has_other_null_version,
     name_of,
 )
-from rucket.state.outcomes import Rejected
-from rucket.state.revisions import revision_of
-from rucket.state.rows import OBJECT, find_bucket, prefix_end, version_row_key, versions_prefix
-from rucket.state.tombstones import find_tombstone
+from rucket.state.versions.revisions import revision_of
+from rucket.state.versions.tombstones import find_tombstone
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata

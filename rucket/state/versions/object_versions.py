@@ -22,8 +22,8 @@ import msgspec
 from rucket.model.feature_versions import ARRIVALS_VERSION, MOVES_VERSION
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
-from rucket.state.causality import is_newer
 from rucket.state.cluster_version import cluster_version
+from rucket.state.regions.causality import is_newer
 from rucket.state.rows import (
     CONTENT,
     OBJECT,
@@ -38,7 +38,7 @@ from rucket.state.rows import (
     version_row_key,
     versions_prefix,
 )
-from rucket.state.version_aliases import add_alias, remove_alias
+from rucket.state.versions.version_aliases import add_alias, remove_alias
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Content, ObjectMetadata
@@ -99,7 +99,8 @@ def put_newest(
     """Stores an object or a delete marker as the newest version, and makes `current` noncurrent.
 
     The caller must have acquired references to the new version's blobs. If the new version is a
-    null version, the key must not already have one (`rucket.state.version_removal.write_newest`).
+    null version, the key must not already have one
+    (`rucket.state.versions.version_removal.write_newest`).
     """
     counts = _Counts(transaction, bucket_id, statistics)
     if current is not None:

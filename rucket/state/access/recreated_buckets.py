@@ -18,10 +18,10 @@ from rucket.model.buckets.configurations import (
     OBJECT_LOCK,
 )
 from rucket.model.feature_versions import RECREATION_VERSION
-from rucket.state.access_effects import revokes_document
+from rucket.state.access.access_effects import revokes_document
+from rucket.state.buckets.last_access_settings import ACCESS_DOCUMENTS, is_carried_over
 from rucket.state.cluster_version import cluster_version
-from rucket.state.last_access_settings import ACCESS_DOCUMENTS, is_carried_over
-from rucket.state.registers import RegisterKind, find_register, put_register
+from rucket.state.regions.registers import RegisterKind, find_register, put_register
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -8,7 +8,7 @@ Requests cannot reach these rows, because the parent bucket, upload or object ro
 The rows still count as references to their blobs.
 
 The same mechanism finishes counting the parts of a bucket that has just been given a quota
-(`rucket.state.quota_counters`).
+(`rucket.state.buckets.quota_counters`).
 """
 
 from __future__ import annotations
@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.records import Content
 from rucket.ports.index import Table
-from rucket.state.quota_counters import count_uploads
-from rucket.state.references import release
+from rucket.state.buckets.quota_counters import count_uploads
 from rucket.state.rows import (
     CONTENT,
     deferred_content_key,
@@ -29,6 +28,7 @@ from rucket.state.rows import (
     prefix_end,
     split_deferred_key,
 )
+from rucket.state.versions.references import release
 
 if TYPE_CHECKING:
     from rucket.ports.index import Transaction

@@ -18,10 +18,12 @@ from rucket.model.feature_versions import CHECKED_REMOVALS_VERSION
 from rucket.model.hlc import physical_ms_of
 from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.state import object_lock
-from rucket.state.causality import change_timestamps, with_change_timestamps
 from rucket.state.cluster_version import cluster_version
-from rucket.state.lock_history import (
+from rucket.state.outcomes import Rejected
+from rucket.state.regions.causality import change_timestamps, with_change_timestamps
+from rucket.state.rows import find_object_with_content, find_statistics
+from rucket.state.versions import object_lock
+from rucket.state.versions.lock_history import (
     LEGAL_HOLD,
     RETENTION,
     LockHistory,
@@ -34,22 +36,20 @@ from rucket.state.lock_history import (
     with_lock_history,
     with_retention,
 )
-from rucket.state.object_versions import (
+from rucket.state.versions.object_versions import (
     find_version,
     overwrite_current,
     put_newest,
     remove_version,
     rewrite_version,
 )
-from rucket.state.outcomes import Rejected
-from rucket.state.references import acquire
-from rucket.state.rows import find_object_with_content, find_statistics
+from rucket.state.versions.references import acquire
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketStatistics, Conflict, Content, ObjectMetadata
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.deferred_deletions import Removal
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.deferred_deletions import Removal
+    from rucket.state.versions.object_versions import Version
 
 _CLIENT_LOCK: Final = Rejected(
     AccessDenied.code,

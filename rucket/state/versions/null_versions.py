@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table
-from rucket.state.causality import had_seen, is_newer
-from rucket.state.lock_history import has_locks
-from rucket.state.object_versions import find_version, insert_version, name_of
-from rucket.state.references import acquire
+from rucket.state.regions.causality import had_seen, is_newer
 from rucket.state.rows import CONFLICT, prefix_end
-from rucket.state.tombstones import (
+from rucket.state.versions.lock_history import has_locks
+from rucket.state.versions.object_versions import find_version, insert_version, name_of
+from rucket.state.versions.references import acquire
+from rucket.state.versions.tombstones import (
     find_conflict,
     find_tombstone,
     history_key,
@@ -24,13 +24,13 @@ from rucket.state.tombstones import (
     record_conflict,
     record_survival,
 )
-from rucket.state.version_removal import Displacement, checks_removals, revise_version
+from rucket.state.versions.version_removal import Displacement, checks_removals, revise_version
 
 if TYPE_CHECKING:
     from rucket.model.records import Conflict, ObjectMetadata, VersionName
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.deferred_deletions import Removal
-    from rucket.state.object_versions import Version
+    from rucket.state.versions.deferred_deletions import Removal
+    from rucket.state.versions.object_versions import Version
 
 _CONFLICTS_SCANNED_MAX: Final = 1000
 

@@ -16,7 +16,7 @@ from rucket.model.buckets.quotas import QUOTA, quota_of
 from rucket.model.feature_versions import QUOTAS_VERSION
 from rucket.model.records import QuotaCounters
 from rucket.ports.index import Table
-from rucket.state.bucket_scan import buckets_with
+from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import (
     PART,

@@ -19,8 +19,8 @@ from rucket.model.errors import ServiceUnavailable
 from rucket.model.feature_versions import EPOCH_VERSION
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION, cluster_version
-from rucket.state.entities import key_of_entity_row
 from rucket.state.outcomes import Rejected
+from rucket.state.regions.entities import key_of_entity_row
 from rucket.state.rows import PLACEMENT
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from rucket.ports.index import Snapshot, Transaction
-    from rucket.state.entities import EntityKind
+    from rucket.state.regions.entities import EntityKind
 
 
 AUTHORIZATION_EPOCH: Final = b"authorization_epoch"

@@ -22,8 +22,6 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.records import NULL_VERSION, Conflict, Content, VersionName
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
-from rucket.state.lock_history import may_have_locks, merged_tombstones, with_terms
-from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import (
     CONFLICT,
@@ -34,14 +32,21 @@ from rucket.state.rows import (
     ordered,
     prefix_end,
 )
-from rucket.state.version_removal import Overwrite, checks_removals, lifted_locks, lock_refusal
+from rucket.state.versions.lock_history import may_have_locks, merged_tombstones, with_terms
+from rucket.state.versions.object_versions import name_of
+from rucket.state.versions.version_removal import (
+    Overwrite,
+    checks_removals,
+    lifted_locks,
+    lock_refusal,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import Move, ObjectMetadata, Tombstone
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import ForgetHistory
-    from rucket.state.deferred_deletions import Removal
-    from rucket.state.version_removal import Mirror, Request
+    from rucket.state.versions.deferred_deletions import Removal
+    from rucket.state.versions.version_removal import Mirror, Request
 
 _U64 = struct.Struct(">Q")
 _U64_MAX = 2**64 - 1

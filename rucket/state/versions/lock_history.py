@@ -1,9 +1,9 @@
 """The history of a version's Object Lock, in a form that regions can merge in any order. No I/O.
 
 A change overrides only the locks that its region had seen, and only as far as the local rules allow
-(`rucket.state.object_lock`). Concurrent retentions therefore all stay in force, and the version
-shows the strictest one. The history only grows, so a lock that has defeated a deletion still
-defeats that deletion after the lock has ended.
+(`rucket.state.versions.object_lock`). Concurrent retentions therefore all stay in force, and the
+version shows the strictest one. The history only grows, so a lock that has defeated a deletion
+still defeats that deletion after the lock has ended.
 
 The history is stored as additional timestamps in `VersionHistory.changed` and `Tombstone.seen`,
 because regions below cluster version 7 preserve those maps but would drop a new field. A change or
@@ -19,8 +19,8 @@ from msgspec.structs import replace
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import Retention, VersionHistory
-from rucket.state.causality import change_timestamps, deletion_hlc
-from rucket.state.object_lock import GOVERNANCE
+from rucket.state.regions.causality import change_timestamps, deletion_hlc
+from rucket.state.versions.object_lock import GOVERNANCE
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

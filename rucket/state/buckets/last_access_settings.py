@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.buckets.configurations import ACL, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from rucket.model.entities import Entity
-from rucket.state.entities import EntityKind, find_entity, latest_or_deleted
+from rucket.state.regions.entities import EntityKind, find_entity, latest_or_deleted
 from rucket.state.rows import Codec
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ import msgspec
 
 from rucket.model.records import NodeState, Record
 from rucket.ports.index import Table
-from rucket.state.master_key_usage import key_usage
+from rucket.state.keys.master_key_usage import key_usage
 from rucket.state.rows import Codec, cluster_nodes
 
 if TYPE_CHECKING:

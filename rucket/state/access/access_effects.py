@@ -19,13 +19,13 @@ from rucket.model.buckets.quotas import QUOTA
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.objects.imports import IMPORT
 from rucket.policy.access_control_list import stored_acl
-from rucket.state import service_keys, session_kinds
-from rucket.state.entities import find_entity, is_denial
+from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
+from rucket.state.credentials import service_keys, session_kinds
+from rucket.state.credentials.key_uses import KEY_USE
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam import kinds, user_facts
-from rucket.state.key_uses import KEY_USE
-from rucket.state.last_access_settings import LAST_ACCESS_SETTING
-from rucket.state.object_lock import COMPLIANCE
+from rucket.state.regions.entities import find_entity, is_denial
+from rucket.state.versions.object_lock import COMPLIANCE
 
 if TYPE_CHECKING:
     from rucket.model.entities import Entity

@@ -1,0 +1,1 @@
+"""Decides whether a change affects permissions, and keeps old permissions from returning."""

@@ -1,0 +1,1 @@
+"""The rows that belong to a bucket as a whole."""

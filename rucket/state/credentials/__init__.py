@@ -1,0 +1,1 @@
+"""Service keys, the last uses of access keys, and the state behind temporary credentials."""

@@ -1,0 +1,1 @@
+"""Orders and merges the writes of several regions."""

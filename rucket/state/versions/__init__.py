@@ -1,0 +1,1 @@
+"""The versions of objects, their locks, and the references to their blobs."""

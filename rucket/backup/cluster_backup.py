@@ -36,7 +36,7 @@ from rucket.ports.transfer_window import TransferWindow
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.geo.restoring import STREAM, Restore, RestoreSource
+from rucket.service.geo.recovery.restoring import STREAM, Restore, RestoreSource
 from rucket.state.rows import applied_position, ordered, prefix_end
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.recovery.report import Progress
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.restoring import RestoreReport
+    from rucket.service.geo.recovery.restoring import RestoreReport
     from rucket.store.checkpoints.files import CheckpointFile
 
 _PUBLISH_INTERVAL_S: Final = 1.0

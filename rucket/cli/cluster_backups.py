@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.backup.cluster_backup import BackupResult
     from rucket.config.settings import Settings
     from rucket.recovery.report import VerifyReport
-    from rucket.service.geo.restoring import RestoreReport
+    from rucket.service.geo.recovery.restoring import RestoreReport
     from rucket.store.backups.manifest import ClusterBackup
 
 

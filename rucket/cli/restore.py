@@ -18,7 +18,7 @@ from rucket.daemon.machine.running_node import with_running_node
 from rucket.observe.log import configure_logging
 
 if TYPE_CHECKING:
-    from rucket.service.geo.restoring import RestoreReport
+    from rucket.service.geo.recovery.restoring import RestoreReport
     from rucket.store.backups.manifest import ClusterBackup
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)

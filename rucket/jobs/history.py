@@ -12,8 +12,8 @@ from rucket.ports.index import Table, scan_table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
-from rucket.service.geo.grant_order import lost_grant_holds
-from rucket.service.geo.watermarks import replicated_by_all
+from rucket.service.geo.permissions.grant_order import lost_grant_holds
+from rucket.service.geo.progress.watermarks import replicated_by_all
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
 from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import (
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
 
 _ABANDONED_AFTER_MS: Final = 7 * 24 * 60 * 60 * 1000
 """If a region is unreachable for longer than this, it must restart its unfinished transfers."""

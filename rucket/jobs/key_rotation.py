@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from rucket.observe.job_metrics import RotationMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.key_ring import KeyRing
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
 
 ROWS_PER_STEP: Final = 500
 REWRAPS_IN_FLIGHT_MAX: Final = 32

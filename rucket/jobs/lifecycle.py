@@ -48,10 +48,10 @@ from rucket.service.bucket_replication.status import (
     awaits_replication_elsewhere,
     awaits_tag_replication,
 )
-from rucket.service.geo.catch_up import CatchUp
-from rucket.service.geo.former_peers import record_removal_of_peers
-from rucket.service.geo.old_state import OldStateGuard
-from rucket.service.geo.placement import is_home_region
+from rucket.service.geo.membership.former_peers import record_removal_of_peers
+from rucket.service.geo.recovery.catch_up import CatchUp
+from rucket.service.geo.recovery.old_state import OldStateGuard
+from rucket.service.geo.requests.placement import is_home_region
 from rucket.service.s3.buckets import iter_buckets
 from rucket.service.s3.lifecycle_rules import (
     DAY_MS,

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.catch_up import CatchUp, Confirmation
+    from rucket.service.geo.recovery.catch_up import CatchUp, Confirmation
     from rucket.state.commands import ExaminedVersion
 
 ACTIONS_IN_FLIGHT_MAX: Final = 32

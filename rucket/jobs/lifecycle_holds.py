@@ -2,9 +2,9 @@
 
 ::
 
-    all buckets   this node may lack any change (`rucket.service.geo.catch_up`)
+    all buckets   this node may lack any change (`rucket.service.geo.recovery.catch_up`)
     one bucket    another region has newer settings for the bucket
-    one key       the key differs from another region (`rucket.service.geo.old_state`)
+    one key       the key differs from another region (`rucket.service.geo.recovery.old_state`)
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.ports.index import Table, read_ahead
 from rucket.service.database_holds import database_hold
 from rucket.service.geo.compatibility.key_histories import may_have_unseen_version
-from rucket.service.geo.old_state import undecided_hold
+from rucket.service.geo.recovery.old_state import undecided_hold
 from rucket.state.inspection.recount import all_rows
 from rucket.state.regions.causality import deletion_hlc
 from rucket.state.rows import TOMBSTONE
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.catch_up import CatchUp, Confirmation
-    from rucket.service.geo.key_histories import Differences
+    from rucket.service.geo.recovery.catch_up import CatchUp, Confirmation
+    from rucket.service.geo.recovery.key_histories import Differences
 
 
 class PlannedAction(NamedTuple):

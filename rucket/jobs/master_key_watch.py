@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from rucket.observe.master_key_metrics import MasterKeyMetrics
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
 
 POLL_INTERVAL_S: Final = 1.0
 

@@ -98,7 +98,7 @@ class RemovalChange(msgspec.Struct, frozen=True):
 
     Attributes:
         move: Set if the log shows that the deletion completes a move or a rename. The deletion must
-            not reach another region before the replacement (`rucket.service.geo.moves`).
+            not reach another region before the replacement (`rucket.service.geo.moves.move_order`).
     """
 
     bucket_id: int

@@ -31,7 +31,7 @@ from rucket.model.errors import (
 )
 from rucket.policy.requester import ANONYMOUS
 from rucket.ports.asgi import FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError
-from rucket.service.geo.placement import placement_of
+from rucket.service.geo.requests.placement import placement_of
 from rucket.service.health_checks import HealthChecks
 from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version

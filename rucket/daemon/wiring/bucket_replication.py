@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.service.bucket_replication.targets import ReplicaTarget
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
 
 LARGE_OBJECT_CONCURRENCY: Final = 2
 """How many large objects can be sent to a target at once, in addition to small objects."""

@@ -67,11 +67,11 @@ from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
 from rucket.service.context import GatewayContext, HostNames, ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.geo.coordination import RegionCoordinator
-from rucket.service.geo.global_writes import GlobalWrites
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.region_commits import RegionCommits
-from rucket.service.geo.rejoining import DetachedCommits
+from rucket.service.geo.membership.rejoining import DetachedCommits
+from rucket.service.geo.requests.coordination import RegionCoordinator
+from rucket.service.geo.requests.global_writes import GlobalWrites
+from rucket.service.geo.requests.region_commits import RegionCommits
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.notifications.origins import AttributedCommits
 from rucket.service.open_readers import OpenReaders
 from rucket.service.upload_memory import TransferMemory, UploadMemory

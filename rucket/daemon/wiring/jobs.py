@@ -39,7 +39,7 @@ from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import GarbageMetrics
 from rucket.ports.tasks import next_poll
-from rucket.service.geo.rejoining import records_changes
+from rucket.service.geo.membership.rejoining import records_changes
 from rucket.service.suspect_blobs import SuspectQueue
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.ports.replicas import DiskUsage
     from rucket.ports.tasks import Task, Tasks
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
 
 NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
 

@@ -19,7 +19,7 @@ from rucket.net.outbound_proxy import DIRECT
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.recovery.old_state import OldStateGuard
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application
     from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.peers import Peer
+    from rucket.service.geo.sending.peers import Peer
 
 _SEND_TIMEOUT_S: Final = 60.0
 _IDLE_S: Final = 120.0
@@ -99,7 +99,7 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
 
     Threads start on demand.
     """
-    from rucket.service.geo.peers import Peer
+    from rucket.service.geo.sending.peers import Peer
 
     make_pool = settings.tracing.create_tasks
     return [
@@ -168,7 +168,7 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         from rucket.jobs.regions.replication import RegionStream, StreamPorts
         from rucket.jobs.regions.restrictions.lane import RestrictionLane
         from rucket.jobs.regions.window import REQUEST_COUNT_MAX
-        from rucket.service.geo.outgoing import OutgoingChanges
+        from rucket.service.geo.sending.outgoing import OutgoingChanges
 
         logs = resources.open_log(), resources.open_log()
         indexes = resources.open_index(), resources.open_index()
@@ -202,7 +202,7 @@ def build_old_state_guard(job_ports: JobPorts) -> OldStateGuard:
 
 def _lane_ports(job_ports: JobPorts, client: PeerRegion, observer: RegionMetrics) -> StreamPorts:
     from rucket.jobs.regions.replication import StreamPorts
-    from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.service.geo.sending.outgoing import OutgoingChanges
 
     context, resources = job_ports.context, job_ports.resources
     index, settings = resources.open_index(), context.settings
@@ -216,7 +216,7 @@ def _lane_ports(job_ports: JobPorts, client: PeerRegion, observer: RegionMetrics
 def _comparison_ports(job_ports: JobPorts, client: PeerRegion) -> ComparisonPorts:
     """Builds the ports of a comparison, which shares the stream's client and bandwidth limit."""
     from rucket.jobs.regions.comparison_pass import ComparisonPorts
-    from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.service.geo.sending.outgoing import OutgoingChanges
 
     context, resources = job_ports.context, job_ports.resources
     index, settings = resources.open_index(), context.settings

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
     from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.device_flags import DeviceFlags
 

@@ -1,8 +1,9 @@
 """Keeps the old state of a region from hiding newer versions at a replication target.
 
 A version or delete marker that arrives late becomes the newest at the target. Everything that a
-region stored before its start therefore waits for `rucket.service.geo.old_state`. A key that must
-wait is deferred like a large object, so new writes to other keys continue while a peer is down.
+region stored before its start therefore waits for `rucket.service.geo.recovery.old_state`. A key
+that must wait is deferred like a large object, so new writes to other keys continue while a peer is
+down.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.model.jobs.holds import Hold
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.old_state import OldStateGuard
+    from rucket.service.geo.recovery.old_state import OldStateGuard
 
 DEFERRED_KEYS_MAX: Final = 10_000
 """With this many deferred keys, the stream waits instead of deferring further keys."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import StreamPosition
 from rucket.ports.index import read_ahead
-from rucket.service.geo.renames import combine_renames
+from rucket.service.geo.receiving.renames import combine_renames
 from rucket.state.changes import (
     BucketChange,
     changes_of,

@@ -38,10 +38,10 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
+from rucket.service.geo.membership.rejoining import record_empty_start
+from rucket.service.geo.membership.unrecorded_changes import record_deleted_keys
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.service.geo.refetch.notes import record_peer_status
-from rucket.service.geo.rejoining import record_empty_start
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
-from rucket.service.geo.unrecorded_changes import record_deleted_keys
 from rucket.service.suspect_blobs import supports_refetch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.restore_notes import may_have_unrecorded_changes

@@ -42,10 +42,10 @@ from rucket.service.geo.comparison.resolutions import (
     resolution_for,
 )
 from rucket.service.geo.compatibility.locks import unreturnable_versions
-from rucket.service.geo.moves import MoveOrder
-from rucket.service.geo.sending import send_in_pieces
-from rucket.service.geo.stream_notes import STREAM_PREFIX
-from rucket.service.geo.unrecorded_changes import record_attributes
+from rucket.service.geo.membership.unrecorded_changes import record_attributes
+from rucket.service.geo.moves.move_order import MoveOrder
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
+from rucket.service.geo.sending.piece_sending import send_in_pieces
 from rucket.state.changes import (
     AccessKeyChange,
     BucketChange,
@@ -74,7 +74,7 @@ if TYPE_CHECKING:
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
+    from rucket.service.geo.sending.outgoing import OutgoingBatch, OutgoingChanges
     from rucket.state.changes import Change
 
 T = TypeVar("T")

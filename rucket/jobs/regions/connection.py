@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.queue import ChangeQueue
     from rucket.jobs.regions.retries import Retries
     from rucket.model.records import StreamPosition
-    from rucket.service.geo.full_sync import FullSync
-    from rucket.service.geo.stream_notes import StreamState
+    from rucket.service.geo.progress.full_sync import FullSync
+    from rucket.service.geo.progress.stream_notes import StreamState
     from rucket.state.changes import Change
 
 

@@ -3,7 +3,7 @@
 The stream's position does not advance, so the stream sends these deletions again. A deletion stays
 behind if the data that replaces it has not arrived. The replacement can be:
 
-- the destination of a move or rename (`rucket.service.geo.move_links`),
+- the destination of a move or rename (`rucket.service.geo.moves.move_links`),
 - a newer version of the same key, unless the region has another newer version, or
 - an object with the same size and ETag, because many clients move by copying and deleting.
 
@@ -27,9 +27,9 @@ from rucket.model.messages.key_messages import OBJECTS_PER_REQUEST_MAX, KeyReque
 from rucket.model.messages.region_messages import Batch, Result, SentVersion
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table, read_ahead
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.move_links import find_dependent_deletions
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.moves.move_links import find_dependent_deletions
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.commands import DeleteObject, decode_command
 from rucket.state.rows import find_bucket

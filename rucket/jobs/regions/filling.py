@@ -1,4 +1,4 @@
-"""Runs a full sync (`rucket.service.geo.full_sync`) beside the stream that follows the log."""
+"""Runs a full sync (`rucket.service.geo.progress.full_sync`) beside the stream of the log."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.regions.ports import StreamPorts
     from rucket.jobs.regions.queue import ChangeQueue
-    from rucket.service.geo.full_sync import FullSync
+    from rucket.service.geo.progress.full_sync import FullSync
     from rucket.state.changes import Change
 
 

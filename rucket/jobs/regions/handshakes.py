@@ -11,8 +11,8 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.region_messages import PROTOCOL_VERSION
 from rucket.service.geo.compatibility.iam import iam_support_note
-from rucket.service.geo.stream_notes import SENT_KEY, TARGETS_KEY
-from rucket.service.geo.watermarks import (
+from rucket.service.geo.progress.stream_notes import SENT_KEY, TARGETS_KEY
+from rucket.service.geo.progress.watermarks import (
     has_reported_progress,
     received_position,
     replicated_to_targets,
@@ -112,7 +112,7 @@ class Handshakes:
         For each of that region's peers, the record holds the timestamp up to which changes have
         been replicated.
 
-        See `rucket.service.geo.watermarks`.
+        See `rucket.service.geo.progress.watermarks`.
         """
         if len(sent_hlcs) < len(self._ports.gateway.settings.other_regions):
             return

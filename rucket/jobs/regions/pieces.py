@@ -15,9 +15,9 @@ from rucket.model.errors import (
     EncryptionKeyError,
     RegionRejectedError,
 )
-from rucket.service.geo.delivery import MERGED
-from rucket.service.geo.outgoing import ROW_SIZE_BYTES
-from rucket.service.geo.sending import PieceSender, send_in_pieces
+from rucket.service.geo.sending.delivery import MERGED
+from rucket.service.geo.sending.outgoing import ROW_SIZE_BYTES
+from rucket.service.geo.sending.piece_sending import PieceSender, send_in_pieces
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.link import Link
     from rucket.jobs.regions.window import Reservation
     from rucket.ports.tasks import Task
-    from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch
-    from rucket.service.geo.pending import PendingVersion
-    from rucket.service.geo.sending import Piece
+    from rucket.service.geo.progress.pending import PendingVersion
+    from rucket.service.geo.sending.outgoing import LargeVersion, OutgoingBatch
+    from rucket.service.geo.sending.piece_sending import Piece
     from rucket.state.changes import Change
 
 T = TypeVar("T")

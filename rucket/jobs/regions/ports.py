@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
 from rucket.state.commands import NoteStream
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.service.geo.sending.outgoing import OutgoingChanges
     from rucket.state.commands import StreamNote
 
 

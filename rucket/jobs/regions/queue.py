@@ -6,9 +6,10 @@
                      ├──> small ─────┼── WANTED ──> small, medium (one request) or large (pieces)
                      └──> offers ────┘
 
-`rucket.service.geo.send_order` decides when a change may start, and `rucket.jobs.regions.window`
-decides how much is in flight. A queue holds only the names of changes. Rows and data are read once
-the window has admitted a request, so memory does not depend on the backlog.
+`rucket.service.geo.sending.send_order` decides when a change may start, and
+`rucket.jobs.regions.window` decides how much is in flight. A queue holds only the names of changes.
+Rows and data are read once the window has admitted a request, so memory does not depend on the
+backlog.
 
 An offer is a version without its data. Versions above `SMALL_SIZE_BYTES_MAX` are always offered
 first, because the other region may already have them.
@@ -29,8 +30,8 @@ from rucket.jobs.regions.window import REQUEST_COUNT_MAX, Traffic
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import TRANSFERS_VERSION
 from rucket.model.messages.region_messages import Result
-from rucket.service.geo import outgoing
-from rucket.service.geo.send_order import Entry, SendOrder, plan
+from rucket.service.geo.sending import outgoing
+from rucket.service.geo.sending.send_order import Entry, SendOrder, plan
 from rucket.state.changes import VersionChange
 
 if TYPE_CHECKING:
@@ -38,8 +39,8 @@ if TYPE_CHECKING:
 
     from rucket.jobs.regions.link import Link
     from rucket.model.messages.region_messages import BatchResponse
-    from rucket.service.geo.outgoing import OutgoingBatch
-    from rucket.service.geo.pending import PendingVersion
+    from rucket.service.geo.progress.pending import PendingVersion
+    from rucket.service.geo.sending.outgoing import OutgoingBatch
     from rucket.state.changes import Change
 
 M = TypeVar("M")

@@ -9,8 +9,8 @@ After any failure, the stream returns to the committed position and retries inde
 `rucket.jobs.regions.status` describes its states.
 
 If there is no position yet or the log has been truncated past it, a full sync runs concurrently
-(`rucket.service.geo.full_sync`). The position advances past a change only after the other region
-has received the change, or after a durable record obliges the stream to send it later. An
+(`rucket.service.geo.progress.full_sync`). The position advances past a change only after the other
+region has received the change, or after a durable record obliges the stream to send it later. An
 unreadable version is recorded as pending (`rucket.jobs.regions.retries`). An entity that the other
 region does not support yet is withheld, and all entities are sent after that region's upgrade.
 """
@@ -48,11 +48,11 @@ from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.messages.region_messages import Batch
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.joining import join_if_new
-from rucket.service.geo.moves import MoveOrder
-from rucket.service.geo.relayed_removals import relayed_removals
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STATE_KEY, decode_state
+from rucket.service.geo.membership.joining import join_if_new
+from rucket.service.geo.moves.move_order import MoveOrder
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.relayed_removals import relayed_removals
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STATE_KEY, decode_state
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,

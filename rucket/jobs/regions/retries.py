@@ -1,8 +1,8 @@
 """Records and retries the versions that a region stream could not deliver.
 
-Each version becomes a durable note (`rucket.service.geo.pending`), so it does not block later
-changes. Nodes of an earlier release would ignore those notes. Until the upgrade is finalized, the
-stream therefore records that it owes the other region a full sync, which every release resumes.
+Each version becomes a durable note (`rucket.service.geo.progress.pending`), so it does not block
+later changes. Nodes of an earlier release would ignore those notes. Until the upgrade is finalized,
+the stream therefore records that it owes the other region a full sync, which every release resumes.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from rucket.model.errors import (
 )
 from rucket.model.feature_versions import PENDING_FROM_VERSION
 from rucket.model.messages.region_messages import SentVersion
-from rucket.service.geo.delivery import MERGED
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.pending import (
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.pending import (
     PendingBacklog,
     pending_backlog,
     pending_versions,
 )
-from rucket.service.geo.sending import pieces_of
+from rucket.service.geo.sending.delivery import MERGED
+from rucket.service.geo.sending.piece_sending import pieces_of
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import StreamNote
 from rucket.state.rows import applied_position
@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 
     from rucket.jobs.regions.link import Link
     from rucket.ports.index import Snapshot
-    from rucket.service.geo.outgoing import OutgoingBatch
-    from rucket.service.geo.pending import PendingVersion
+    from rucket.service.geo.progress.pending import PendingVersion
+    from rucket.service.geo.sending.outgoing import OutgoingBatch
     from rucket.state.changes import Change
 
 _PAGE_SIZE: Final = 100

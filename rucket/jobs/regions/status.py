@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.service.geo.stream_notes import STATE_KEY, StreamState
+from rucket.service.geo.progress.stream_notes import STATE_KEY, StreamState
 from rucket.state.commands import StreamNote
 
 if TYPE_CHECKING:

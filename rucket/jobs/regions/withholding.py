@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.identifiers.imported_ids import is_imported
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY, WITHHELD_KEY
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, WITHHELD_KEY
 from rucket.state.changes import EntityChange, VersionChange
 from rucket.state.commands import StreamNote
 from rucket.state.entity_kinds import KINDS

@@ -53,7 +53,7 @@ class KeyRequest(Record, frozen=True):
         wanted: the large object versions that the receiver should start sending to the requesting
             region.
         history_from: requests all versions and tombstones of the keys instead, starting at this
-            position in the first key (`rucket.service.geo.key_histories`).
+            position in the first key (`rucket.service.geo.recovery.key_histories`).
     """
 
     batch: Batch

@@ -146,8 +146,10 @@ class SentVersion(Record, frozen=True, tag=1):
         origin: the name under which the sender's data was replicated before the sender was
             restored or renamed, if it was. A sender that started empty lists its first peers,
             separated by commas.
-        awaited: the moves whose sources this version replaces (`rucket.service.geo.move_guard`).
-        is_acl_only: whether `metadata` is a placeholder from `rucket.service.geo.ended_acls`.
+        awaited: the moves whose sources this version replaces
+            (`rucket.service.geo.receiving.move_guard`).
+        is_acl_only: whether `metadata` is a placeholder from
+            `rucket.service.geo.permissions.ended_acls`.
     """
 
     bucket: int
@@ -168,7 +170,7 @@ class SentRemoval(Record, frozen=True, tag=2):
     """A version that was permanently deleted.
 
     Attributes:
-        awaited: the moves that this deletion completes (`rucket.service.geo.move_guard`).
+        awaited: the moves that this deletion completes (`rucket.service.geo.receiving.move_guard`).
     """
 
     bucket_name: str
@@ -229,7 +231,7 @@ class SentEntity(Record, frozen=True, tag=6):
 SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket | SentEntity
 
 BARRIER: Final = SentAccessKey("", "", "", 0, 0)
-"""A change that every release commits without any effect (`rucket.service.geo.catch_up`)."""
+"""A change that has no effect in any release (`rucket.service.geo.recovery.catch_up`)."""
 
 
 class Batch(Record, frozen=True):
@@ -240,7 +242,8 @@ class Batch(Record, frozen=True):
             and accepted. The receiver records this position.
         told_after: an earlier position that the receiver has confirmed. A receiver that no longer
             has that position has lost data, and refuses the batch.
-        order: set if the batch overtakes object data (`rucket.service.geo.early_changes`).
+        order: set if the batch overtakes object data
+            (`rucket.service.geo.permissions.early_changes`).
         pending: the grants that have not taken effect in the sending region, if there are any.
     """
 

@@ -29,7 +29,7 @@ from rucket.service.authorization.acl_modes import (
     is_public,
 )
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.rejoining import refuse_until_rejoined
+from rucket.service.geo.membership.rejoining import refuse_until_rejoined
 from rucket.service.identity.user_administration import get_user
 from rucket.service.identity.users import user_name_of
 from rucket.service.node_versions import require_version

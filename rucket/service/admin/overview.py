@@ -20,7 +20,7 @@ from rucket.service.admin.failure_tolerance import cluster_view, current_toleran
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
-from rucket.service.geo.status import view_regions
+from rucket.service.geo.progress.status import view_regions
 from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.ports.devices import DeviceView
     from rucket.ports.monitoring import Problem
     from rucket.service.context import GatewayContext
-    from rucket.service.geo.status import OtherRegionView
+    from rucket.service.geo.progress.status import OtherRegionView
 
 _NO_QUORUM: Final = "The node has no quorum and cannot serve requests."
 _NO_DATABASE: Final = "The metadata database is unavailable."

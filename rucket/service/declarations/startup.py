@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import IAM_VERSION
 from rucket.service.declarations.applying import apply_declarations, catch_up, is_anything_missing
-from rucket.service.geo.watermarks import has_reported_progress, received_position
+from rucket.service.geo.progress.watermarks import has_reported_progress, received_position
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.objects.imports import IMPORT
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table
-from rucket.service.geo.arrival import has_passed
-from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.service.geo.progress.arrival import has_passed
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.rows import find_bucket, prefix_end
 from rucket.state.rules.bucket_merging import bucket_state

@@ -11,8 +11,8 @@ from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.objects.imports import import_of, is_importing
 from rucket.service.admin.bucket_administration import ignore_acls, set_compatibility
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.coordination import coordinator_of
-from rucket.service.geo.placement import home_of, is_home_region
+from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.requests.placement import home_of, is_home_region
 from rucket.service.imports.listing import stored_versions
 from rucket.service.imports.uploads import abort_uploads_before
 from rucket.service.s3.buckets import existing_bucket

@@ -2,7 +2,7 @@
 
 A change that may grant something is pending until the earlier changes in its scope have arrived
 (`rucket.state.grants.ordering`). A region of an earlier release cannot order grants, so it receives
-only revocations ahead of object data (`rucket.service.geo.early_changes`).
+only revocations ahead of object data (`rucket.service.geo.permissions.early_changes`).
 """
 
 from __future__ import annotations

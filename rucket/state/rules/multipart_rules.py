@@ -68,7 +68,7 @@ def create_upload(command: CreateMultipartUpload, hlc: int, transaction: Transac
     if statistics.is_importing != (command.upload.template.version_id == IMPORT_UPLOAD):
         return IMPORT_RUNNING if statistics.is_importing else NO_IMPORT
     # A template with parts stands in for a finished upload that another region has already
-    # admitted (`rucket.service.geo.home_decisions`).
+    # admitted (`rucket.service.geo.requests.home_decisions`).
     refusal = None if command.upload.template.parts else quota_refusal(statistics, Usage(0, 1))
     if refusal is not None:
         return refusal

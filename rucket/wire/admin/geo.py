@@ -7,8 +7,11 @@ from typing import TYPE_CHECKING
 import msgspec
 from starlette.routing import Route
 
-from rucket.service.geo import bucket_placement, conflicts, joining, status
+from rucket.service.geo import conflicts
 from rucket.service.geo.comparison import reports
+from rucket.service.geo.membership import joining
+from rucket.service.geo.progress import status
+from rucket.service.geo.requests import bucket_placement
 from rucket.wire.admin.documents import decode_document, json_response
 
 if TYPE_CHECKING:

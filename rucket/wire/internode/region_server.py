@@ -3,8 +3,8 @@
 `rucket.model.messages.region_messages` defines the messages, `rucket.net.region_client` is the
 client, and `rucket.service.geo` applies the changes. Every caller has already authenticated with a
 certificate issued for this deployment, which names the caller's region. `RegionsApp` admits that
-region (`rucket.service.geo.admission`) before it reads a body or runs a route, so no route checks
-the sender itself.
+region (`rucket.service.geo.receiving.admission`) before it reads a body or runs a route, so no
+route checks the sender itself.
 """
 
 from __future__ import annotations
@@ -50,14 +50,14 @@ from rucket.ports.asgi import (
     TLS_VERSION,
 )
 from rucket.service.bucket_replication.status import replication_watermarks
-from rucket.service.geo.admission import admit_sender
 from rucket.service.geo.comparison.responder import respond_to_comparison
-from rucket.service.geo.coordination import coordinator_of
-from rucket.service.geo.grant_order import claimed_position
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.stream_notes import STREAM_PREFIX
-from rucket.service.geo.uploads import open_upload, store_piece
-from rucket.service.geo.watermarks import received_position, replicated_from_region
+from rucket.service.geo.permissions.grant_order import claimed_position
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
+from rucket.service.geo.progress.watermarks import received_position, replicated_from_region
+from rucket.service.geo.receiving.admission import admit_sender
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.receiving.uploads import open_upload, store_piece
+from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.service.identity.root_key import root_key_checksum
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Record
     from rucket.ports.asgi import Application, HeaderPairs, Receive, Scope, Send
     from rucket.service.context import ServiceContext
-    from rucket.service.geo.coordination import RegionCoordinator
+    from rucket.service.geo.requests.coordination import RegionCoordinator
 
 IN_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 IDLE_S_MAX: Final = 60.0

@@ -31,7 +31,7 @@ from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.ports.database import stored_key
 from rucket.ports.index import SMALL_TABLES, Table
 from rucket.ports.jobs import JobName
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.service.s3.multipart import create_upload
 from rucket.state.versions.tombstones import put_tombstone

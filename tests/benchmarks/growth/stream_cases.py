@@ -50,8 +50,8 @@ from rucket.model.records import NULL_VERSION, Tombstone
 from rucket.net.notifications.messages import encode_message
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.bucket_replication.configuring import put_rules
-from rucket.service.geo.old_state import OldStateGuard
-from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.recovery.old_state import OldStateGuard
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.state.commands import Audited, CreateBucket, encode_command
 from rucket.state.rows import find_object

@@ -7,7 +7,7 @@ import pytest
 from rucket.cluster.blobs import comparison, group_references, replica_repair
 from rucket.jobs import compaction, garbage, history, key_rotation
 from rucket.ports.jobs import JobName
-from rucket.service.geo import full_sync
+from rucket.service.geo.progress import full_sync
 from rucket.state.inspection import blob_users
 from rucket.store.backups import creation
 from rucket.store.blobs import draining

@@ -21,11 +21,11 @@ from rucket.model.messages.region_messages import (
 )
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import HostNames
-from rucket.service.geo.coordination import RegionCoordinator
-from rucket.service.geo.global_writes import GlobalWrites
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.peers import Peer
-from rucket.service.geo.region_commits import RegionCommits
+from rucket.service.geo.requests.coordination import RegionCoordinator
+from rucket.service.geo.requests.global_writes import GlobalWrites
+from rucket.service.geo.requests.region_commits import RegionCommits
+from rucket.service.geo.sending.outgoing import OutgoingChanges
+from rucket.service.geo.sending.peers import Peer
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
 from rucket.wire.sigv4.canonical_request import SignedRequest

@@ -12,7 +12,7 @@ from rucket.model.messages.region_messages import FORWARDED_HEADER
 from rucket.observe.replication_metrics import RegionMetrics
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import ConfiguredUser
-from rucket.service.geo.region_commits import RegionCommits
+from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
 from tests.simulation.configuration import merged

@@ -21,10 +21,11 @@ from rucket.jobs.regions import queue as region_queue
 from rucket.jobs.regions import replication as region_replication
 from rucket.jobs.regions import window as region_window
 from rucket.ports.transport import ConnectionLostError
-from rucket.service.geo import full_sync, outgoing, sending
 from rucket.service.geo.comparison import notes as comparison_notes
 from rucket.service.geo.comparison import ranges
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison
+from rucket.service.geo.progress import full_sync
+from rucket.service.geo.sending import outgoing, piece_sending
 from rucket.state.inspection import recount
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import check_rows, check_that_nothing_is_left_over
@@ -132,7 +133,7 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
         (outgoing, "SMALL_SIZE_BYTES_MAX", 2000),
         (outgoing, "BATCH_SIZE_BYTES_MAX", 6000),
         (outgoing, "_CHANGES_MAX", 5),
-        (sending, "PIECE_SIZE_BYTES", 8192),
+        (piece_sending, "PIECE_SIZE_BYTES", 8192),
         (region_queue, "CHANGE_COUNT_MAX", 12),
         (region_queue, "_OFFER_SIZE_BYTES_MIN", 500),
         (region_window, "INITIAL_SIZE_BYTES", 16_384),

@@ -10,8 +10,8 @@ from rucket.jobs import history
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.replication import RegionStream
 from rucket.model.messages.region_messages import BatchResponse, Result
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.watermarks import replicated_from_region
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.watermarks import replicated_from_region
 from rucket.service.identity import user_administration
 from rucket.state.rules import user_commands, version_merging
 from rucket.wire.internode import region_server

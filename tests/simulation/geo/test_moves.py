@@ -9,13 +9,14 @@ from msgspec import structs
 from rucket.jobs.regions import window as region_window
 from rucket.model.messages.key_messages import ObjectRef
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.geo import renames, sending
-from rucket.service.geo.coordination import coordinator_of
-from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.key_state import state_of
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.pending import pending_versions
-from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.service.geo.progress.pending import pending_versions
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
+from rucket.service.geo.receiving import renames
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.sending import piece_sending
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.commands import EndStream
 from rucket.state.rows import find_bucket, find_object
 from rucket.wire.s3.extensions import transfers
@@ -174,7 +175,7 @@ def test_a_move_that_encrypts_transfers_the_data_first(monkeypatch, pieces, cons
         assert set(pieces) == {"ap", "us"}
 
     with monkeypatch.context() as patch:  # A piece must hold whole encrypted chunks.
-        patch.setattr(sending, "PIECE_SIZE_BYTES", 1 << 20)
+        patch.setattr(piece_sending, "PIECE_SIZE_BYTES", 1 << 20)
         patch.setattr(region_window, "_PIECE_SIZE_BYTES_MIN", 1 << 20)
         patch.setattr(region_window, "_PIECE_SIZE_BYTES_MAX", 1 << 20)
         run_coordinated(story, encryption={name: ObjectEncryption(ring(1)) for name in NAMES})

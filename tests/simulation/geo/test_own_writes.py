@@ -239,9 +239,9 @@ def test_a_multi_delete_that_needs_several_messages_deletes_every_version(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The home region has received only some of the versions."""
-    monkeypatch.setattr("rucket.service.geo.outgoing._CHANGES_MAX", 1)
-    monkeypatch.setattr("rucket.service.geo.key_sync._CHANGES_PER_MESSAGE", 5)
-    monkeypatch.setattr("rucket.service.geo.key_sync._KEYS_PER_ROUND", 5)
+    monkeypatch.setattr("rucket.service.geo.sending.outgoing._CHANGES_MAX", 1)
+    monkeypatch.setattr("rucket.service.geo.requests.key_sync._CHANGES_PER_MESSAGE", 5)
+    monkeypatch.setattr("rucket.service.geo.requests.key_sync._KEYS_PER_ROUND", 5)
 
     async def story(regions: CoordinatedRegions) -> None:
         await regions.create_bucket("locked", "Regional", is_locked=True)

@@ -38,7 +38,7 @@ def test_a_bucket_that_was_emptied_and_removed_is_gone_everywhere(
     changes_per_batch: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Though others hear of it all at once. One that is made again has nothing of the old one."""
-    monkeypatch.setattr("rucket.service.geo.outgoing._CHANGES_MAX", changes_per_batch)
+    monkeypatch.setattr("rucket.service.geo.sending.outgoing._CHANGES_MAX", changes_per_batch)
 
     async def story(regions: QuietRegions) -> None:
         await _make_and_empty_buckets(regions)

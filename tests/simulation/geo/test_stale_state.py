@@ -5,7 +5,7 @@ import pytest
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.model.buckets import configurations as c
 from rucket.observe.job_metrics import LifecycleMetrics
-from rucket.service.geo.old_state import IncompleteStateError
+from rucket.service.geo.recovery.old_state import IncompleteStateError
 from rucket.service.s3.buckets import put_configuration
 from rucket.state.rows import find_bucket
 from tests.simulation.geo import scenario

@@ -22,9 +22,9 @@ ONLY_AP_ENCRYPTS = {
 @pytest.fixture
 def _broken_transfer(monkeypatch: pytest.MonkeyPatch) -> None:
     """Send `LARGE` in three pieces, of which only the first gets from us to eu."""
-    for module in ("outgoing", "key_sync"):
+    for module in ("sending.outgoing", "requests.key_sync"):
         monkeypatch.setattr(f"rucket.service.geo.{module}.SMALL_SIZE_BYTES_MAX", 2000)
-    monkeypatch.setattr("rucket.service.geo.sending.PIECE_SIZE_BYTES", 65_536)
+    monkeypatch.setattr("rucket.service.geo.sending.piece_sending.PIECE_SIZE_BYTES", 65_536)
     send_piece = Way.send_piece
 
     async def send_first(way: Way, name: str, upload_id: bytes, number: int, data: bytes) -> None:

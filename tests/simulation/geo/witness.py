@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.service.geo.move_links import may_complete_move
-from rucket.service.geo.pending import is_pending, pending_versions
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.moves.move_links import may_complete_move
+from rucket.service.geo.progress.pending import is_pending, pending_versions
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,

@@ -11,7 +11,7 @@ from functools import partial
 
 from rucket.ports.index import Table
 from rucket.service.encryption.key_ring import MasterKey
-from rucket.service.geo.incoming import RECEIVED_PREFIX
+from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rules.stream_rules import stream_position
 from tests.simulation.cluster.claims import FalseClaimError

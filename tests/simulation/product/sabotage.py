@@ -14,10 +14,11 @@ from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.messages.region_messages import SentVersion
 from rucket.service.admin import master_keys
-from rucket.service.geo import key_histories, old_state, outgoing, send_order, sending
-from rucket.service.geo.catch_up import CatchUp, Confirmation
 from rucket.service.geo.comparison.horizon import HorizonCheck
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.recovery import key_histories, old_state
+from rucket.service.geo.recovery.catch_up import CatchUp, Confirmation
+from rucket.service.geo.sending import outgoing, piece_sending, send_order
 from rucket.service.identity import user_administration, users
 from rucket.state.commands import MergeBucket
 from rucket.state.grants import ordering
@@ -69,7 +70,7 @@ def _trust_a_single_scan(patch):
 
 
 def _take_unreadable_for_deleted(patch):
-    for module in (outgoing, sending):
+    for module in (outgoing, piece_sending):
         patch(module, "current_content", lambda *_: None)
 
 
@@ -125,7 +126,7 @@ def _revive_the_bucket_first(patch):
         return await apply_change(self, batch, change)
 
     patch(IncomingChanges, "_apply_change", revive_and_apply)
-    patch(sending, "_is_bucket_deleted", lambda *_: False)
+    patch(piece_sending, "_is_bucket_deleted", lambda *_: False)
     patch(send_order._Earlier, "add", lambda *_: None)  # The deletions overtake the transfer.
 
 

@@ -14,7 +14,7 @@ from rucket.model.messages.region_messages import Batch, SentRemoval, decode_mes
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
-from rucket.service.geo import sending
+from rucket.service.geo.sending import piece_sending
 from rucket.state.job_controls import pause_job
 from rucket.state.rules.bucket_merging import bucket_state
 from tests.simulation.geo.ways import Way
@@ -232,7 +232,7 @@ async def transfer_ends_on_a_stale_node(deployment, workload):
         return stale.pick_gateway()
 
     deployment.ways.regions[receiver.name] = SimpleNamespace(pick_gateway=pick_gateway)
-    await workload.put(sender, f"/{PLAIN}/large", piece_count * sending.PIECE_SIZE_BYTES)
+    await workload.put(sender, f"/{PLAIN}/large", piece_count * piece_sending.PIECE_SIZE_BYTES)
 
 
 @_scenario((1, 1))

@@ -9,7 +9,7 @@ from rucket.daemon.clock_watch import ClockWatch, start_guard, trusted_time_file
 from rucket.daemon.wiring.checkpoints import metadata_space
 from rucket.database.history import RolledBackError
 from rucket.runtime.guarded_clock import GuardedClock
-from rucket.service.geo.rejoining import DetachedCommits
+from rucket.service.geo.membership.rejoining import DetachedCommits
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.checkpoints.retention import BudgetedLogRetention
 from rucket.store.reserve import Reserve

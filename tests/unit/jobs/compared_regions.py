@@ -18,10 +18,10 @@ from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison
 from rucket.service.geo.comparison.responder import respond_to_comparison
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.region_commits import RegionCommits
-from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.requests.region_commits import RegionCommits
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.commands import (
     DeleteObject,

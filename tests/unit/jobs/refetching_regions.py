@@ -13,9 +13,9 @@ from rucket.model.records import Content, Extent, PartSummary
 from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.comparison.reports import VerifyRequest, request_comparison, view_comparison
+from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.refetch.fetching import VersionFetcher
 from rucket.service.geo.refetch.sources import DataSources
-from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.reading import ByteSpan, scan_content
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.state.commands import CreateBucket

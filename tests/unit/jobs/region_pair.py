@@ -23,9 +23,9 @@ from rucket.model.messages.region_messages import (
 )
 from rucket.model.records import Content, Extent
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
-from rucket.service.geo.arrival import arrival_status
-from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingChanges
-from rucket.service.geo.status import view_regions
+from rucket.service.geo.progress.arrival import arrival_status
+from rucket.service.geo.progress.status import view_regions
+from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingChanges
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import JoinRegions, MoveContent, PutObject, RaiseClusterVersion
 from rucket.state.rows import find_bucket

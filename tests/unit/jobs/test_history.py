@@ -13,8 +13,8 @@ from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, PairState, commit_notes, pair_note
-from rucket.service.geo.old_state import OldStateGuard
-from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.state.commands import JoinRegions, NoteStream, StreamNote
 from rucket.state.versions.tombstones import find_tombstone, history_key, put_tombstone
 from tests.unit.fakes import NOW_MS, SETTINGS, Node

@@ -33,11 +33,11 @@ from rucket.model.records import Content, MultipartUpload, StreamPosition
 from rucket.ports.cluster import ClusterView
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import stream_name
-from rucket.service.geo import catch_up, key_histories
 from rucket.service.geo.comparison.notes import PairState, commit_notes, loss_note, pair_note
 from rucket.service.geo.comparison.verdicts import assess_offer
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.old_state import IncompleteStateError
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.recovery import catch_up, key_histories
+from rucket.service.geo.recovery.old_state import IncompleteStateError
 from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.state import commands
 from rucket.state.delivery.events import event_of

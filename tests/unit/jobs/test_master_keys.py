@@ -22,7 +22,7 @@ from rucket.service.active_key import with_active_key
 from rucket.service.admin.master_keys import is_key_unused, list_master_keys
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.health_checks import HealthChecks
 from rucket.state import commands as c
 from rucket.state.keys.master_key_usage import KeyUsage, key_usage, put_key_usage

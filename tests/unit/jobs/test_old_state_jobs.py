@@ -23,9 +23,9 @@ from rucket.service.geo.comparison.reports import (
     request_comparison,
     request_resolution,
 )
-from rucket.service.geo.incoming import RECEIVED_PREFIX
-from rucket.service.geo.key_histories import read_histories
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
+from rucket.service.geo.recovery.key_histories import read_histories
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.state import commands
 from rucket.state.job_controls import pause_job
 from rucket.state.rows import applied_position

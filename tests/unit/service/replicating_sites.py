@@ -9,11 +9,11 @@ from rucket.model.messages.region_messages import Batch, Result, decode_message,
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.region_commits import RegionCommits
-from rucket.service.geo.restoring import Restore, RestoreSource
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.recovery.restoring import Restore, RestoreSource
+from rucket.service.geo.requests.region_commits import RegionCommits
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.state.apply import took_effect
 from rucket.state.changes import EntityChange, changes_of, returned_changes, should_replicate
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION, cluster_version
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.model.records import Record
-    from rucket.service.geo.restoring import RestoreReport
+    from rucket.service.geo.recovery.restoring import RestoreReport
     from rucket.state.changes import Change
 
 _ROW_COUNT_MAX = 100_000

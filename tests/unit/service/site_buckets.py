@@ -7,7 +7,7 @@ from msgspec import structs
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.records import Content, ObjectMetadata, VersionName
 from rucket.service.commits import committed
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.s3.version_listing import VersionQuery, list_versions
 from rucket.state import commands
 from rucket.state.changes import VersionChange

@@ -13,7 +13,7 @@ from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFor
 from rucket.model.messages.region_messages import Batch, SentEntity
 from rucket.model.records import Record
 from rucket.ports.index import Table
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.identity import iam
 from rucket.service.identity.iam_records import create_record
 from rucket.service.identity.key_wrapping import wrap_key

@@ -25,13 +25,13 @@ from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.messages.region_messages import PROTOCOL_VERSION, Result
 from rucket.ports.jobs import JobName
 from rucket.service.geo.compatibility.grants import for_earlier_release
-from rucket.service.geo.grant_order import (
+from rucket.service.geo.permissions.grant_order import (
     catching_up_sync,
     delivery_report,
     forget_removed_regions,
     grants_waiting_for,
 )
-from rucket.service.geo.lane_progress import PROGRESS_KEY, LaneProgress
+from rucket.service.geo.progress.lane_progress import PROGRESS_KEY, LaneProgress
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import BucketChange, EntityChange, VersionChange
 from rucket.state.cluster_version import cluster_version

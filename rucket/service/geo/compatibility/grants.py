@@ -17,7 +17,7 @@ from rucket.model.messages.region_messages import (
     SentUser,
     SentVersion,
 )
-from rucket.service.geo.early_changes import with_attributes, without_gaps
+from rucket.service.geo.permissions.early_changes import with_attributes, without_gaps
 from rucket.state.access.access_effects import (
     is_credential,
     may_attribute_overtake,

@@ -1,6 +1,6 @@
 """Judges a key by the last comparison, for a peer below cluster version 7.
 
-Such a peer cannot report the history of a key (`rucket.service.geo.key_histories`).
+Such a peer cannot report the history of a key (`rucket.service.geo.recovery.key_histories`).
 """
 
 from __future__ import annotations

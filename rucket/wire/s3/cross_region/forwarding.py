@@ -12,7 +12,7 @@ from urllib.parse import quote
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError, ServiceUnavailable
 from rucket.model.messages.region_messages import FORWARDED_BUCKET_PARAMETER
 from rucket.ports.regions import ForwardedRequest
-from rucket.service.geo.coordination import coordinator_of
+from rucket.service.geo.requests.coordination import coordinator_of
 from rucket.wire.s3.exchange import close_chunks
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Response

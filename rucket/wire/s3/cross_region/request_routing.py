@@ -10,7 +10,7 @@
     part of an upload        the region that created the upload (`upload_routing`)
     change or copy           this region, after it has fetched an object that is missing here
 
-Conditional writes are routed when they are committed (`rucket.service.geo.coordination`).
+Conditional writes are routed when they are committed (`rucket.service.geo.requests.coordination`).
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from rucket.model.errors import (
 from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.names import check_object_key
 from rucket.ports.asgi import IS_FORWARDED
-from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes, tombstones_of
-from rucket.service.geo.placement import home_of, placement_of
+from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version

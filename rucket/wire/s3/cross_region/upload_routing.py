@@ -20,9 +20,9 @@ from rucket.model.errors import (
 from rucket.model.identifiers.upload_ids import region_of_upload
 from rucket.model.identifiers.version_ids import parse_version_id
 from rucket.model.messages.key_messages import ObjectRef
-from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.key_state import may_lack_changes
-from rucket.service.geo.placement import home_of, placement_of
+from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.requests.placement import home_of, placement_of
 from rucket.service.s3.multipart import parse_upload_id
 from rucket.service.s3.version_lookup import look_up_version
 from rucket.state.rows import find_bucket, find_completed_upload, find_upload

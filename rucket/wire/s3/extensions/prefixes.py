@@ -11,7 +11,7 @@ from rucket.model.errors import InvalidRequest
 from rucket.model.identifiers.version_ids import version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
-from rucket.service.geo.placement import home_of
+from rucket.service.geo.requests.placement import home_of
 from rucket.service.s3.emptying import empty_step
 from rucket.service.s3.prefix_scan import Cursor, Selection
 from rucket.service.s3.prefix_usage import count_step

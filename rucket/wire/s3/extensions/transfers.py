@@ -22,8 +22,8 @@ from rucket.model.feature_versions import MOVES_VERSION
 from rucket.model.records import Move, VersionName
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import decide
-from rucket.service.geo.global_moves import prepare_global_move
-from rucket.service.geo.rejoining import records_changes
+from rucket.service.geo.membership.rejoining import records_changes
+from rucket.service.geo.requests.global_moves import prepare_global_move
 from rucket.service.index_prefetch import look_up_rows, read_index
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.copying import CopyPlan, copy_object

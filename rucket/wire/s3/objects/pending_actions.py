@@ -13,7 +13,7 @@ from rucket.model.buckets.replication import REPLICATION
 from rucket.model.encoding.dates import LATEST_MS
 from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.status import WORST_FIRST, replication_status
-from rucket.service.geo.arrival import arrival_status
+from rucket.service.geo.progress.arrival import arrival_status
 from rucket.service.s3.lifecycle_rules import abort_of, expiration_of
 from rucket.state.rows import find_object
 from rucket.state.versions.archives import restoration_at

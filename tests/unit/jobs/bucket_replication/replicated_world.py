@@ -27,7 +27,7 @@ from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.service.bucket_replication.status import replication_status
 from rucket.service.bucket_replication.targets import ReplicaRefusedError, TargetUnavailableError
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.s3.buckets import put_configuration, put_versioning
 from rucket.state.commands import encode_command
 from rucket.state.rows import find_bucket, find_object

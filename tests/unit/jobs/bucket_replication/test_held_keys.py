@@ -15,7 +15,7 @@ from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.records import Content
 from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.commits import new_commit_id
-from rucket.service.geo.old_state import undecided_hold
+from rucket.service.geo.recovery.old_state import undecided_hold
 from rucket.state import commands
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.rows import applied_position

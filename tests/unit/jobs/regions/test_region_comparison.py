@@ -20,7 +20,7 @@ from rucket.service.geo.comparison.reports import (
     request_resolution,
     view_comparison,
 )
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.iam.user_facts import DISABLED

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from rucket.model.records import StreamPosition
-from rucket.service.geo.incoming import RECEIVED_PREFIX
-from rucket.service.geo.watermarks import replicated_by_all
+from rucket.service.geo.progress.watermarks import replicated_by_all
+from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
 from rucket.state.commands import NoteStream
 from tests.unit.jobs.region_pair import synced_pair
 

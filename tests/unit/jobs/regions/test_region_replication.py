@@ -20,9 +20,9 @@ from rucket.model.messages.region_messages import (
 )
 from rucket.model.records import Content, StreamPosition
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
-from rucket.service.geo.arrival import arrival_status
-from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.stream_notes import STATE_KEY, decode_state
+from rucket.service.geo.progress.arrival import arrival_status
+from rucket.service.geo.progress.stream_notes import STATE_KEY, decode_state
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.region_support import regions_without_iam_records
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
 from rucket.state.commands import (

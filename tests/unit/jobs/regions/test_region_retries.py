@@ -18,11 +18,11 @@ from rucket.model.errors import (
 from rucket.model.messages.key_messages import ObjectRef
 from rucket.model.messages.region_messages import SentBucket, SentRemoval
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.global_writes import GlobalWrites
-from rucket.service.geo.key_sync import KeySync
-from rucket.service.geo.peers import Peer
-from rucket.service.geo.watermarks import replicated_from_region
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.watermarks import replicated_from_region
+from rucket.service.geo.requests.global_writes import GlobalWrites
+from rucket.service.geo.requests.key_sync import KeySync
+from rucket.service.geo.sending.peers import Peer
 from rucket.state.commands import (
     DeleteBucket,
     DeleteObject,

@@ -18,7 +18,7 @@ from rucket.service.context import ServiceContext
 from rucket.service.declarations import startup
 from rucket.service.declarations.applying import apply_declarations, is_anything_missing
 from rucket.service.declarations.plan import Declarations
-from rucket.service.geo.incoming import RECEIVED_PREFIX
+from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
 from rucket.service.identity.users import find_credentials
 from rucket.state.commands import NoteStream
 from rucket.state.rows import find_bucket

@@ -15,8 +15,8 @@ from rucket.model.messages.region_messages import (
     SentVersion,
 )
 from rucket.model.records import BucketState
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING, settings_in
 from rucket.state.users.user_view import deleted_hlc_of
 from rucket.state.versions.lock_history import has_locks

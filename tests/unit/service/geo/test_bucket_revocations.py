@@ -8,7 +8,7 @@ import pytest
 
 from rucket.model.buckets.configurations import CORS, POLICY
 from rucket.model.records import Content
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state.buckets.last_access_settings import ACCESS_DOCUMENTS
 from rucket.state.changes import BucketChange
 from rucket.state.commands import CreateBucket, DeleteBucket, PutBucketConfiguration, PutObject

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.ports.index import Table
-from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
 from rucket.service.identity import user_administration
 from rucket.service.identity.principals import resolve_role
 from rucket.service.identity.users import find_credentials

@@ -5,8 +5,8 @@ import pytest
 from rucket.model.messages.region_messages import Result
 from rucket.model.records import Content, Move, VersionName
 from rucket.service.commits import committed
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.move_links import find_dependent_deletions
+from rucket.service.geo.moves.move_links import find_dependent_deletions
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.rows import find_bucket, find_object

@@ -18,9 +18,9 @@ from rucket.service.geo.comparison.reports import (
     request_resolution,
     view_comparison,
 )
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.old_state import OldStateGuard
-from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.recovery.old_state import OldStateGuard
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.cluster_version import CLUSTER_VERSION

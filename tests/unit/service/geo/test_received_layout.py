@@ -10,9 +10,9 @@ from rucket.model.objects.encryption import SSE_C
 from rucket.model.records import Content, Extent
 from rucket.service.encryption.key_ring import KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
-from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.refetch.stored_versions import StoredVersion
-from rucket.service.geo.sending import PieceSender, send_in_pieces
+from rucket.service.geo.sending.outgoing import OutgoingChanges
+from rucket.service.geo.sending.piece_sending import PieceSender, send_in_pieces
 from rucket.state.changes import VersionChange
 from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.refetching_regions import regions_with_bucket

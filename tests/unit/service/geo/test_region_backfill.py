@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rucket.model.records import Content
-from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.progress.full_sync import FullSync
 from rucket.state.changes import VersionChange
 from rucket.state.commands import DeleteObject, PutBucketVersioning, PutObject
 from rucket.state.versions.object_versions import find_version, name_of

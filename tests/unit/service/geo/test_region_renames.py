@@ -11,7 +11,7 @@ from rucket.model.messages.region_messages import Result
 from rucket.model.records import Content, Extent, StreamPosition
 from rucket.ports.log import LogEntry
 from rucket.service.commits import committed
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import conflicts_of

@@ -15,8 +15,8 @@ from rucket.model.messages.region_messages import (
     UploadState,
 )
 from rucket.model.records import Content, Extent
-from rucket.service.geo.outgoing import LargeVersion
-from rucket.service.geo.sending import PIECE_SIZE_BYTES, send_in_pieces
+from rucket.service.geo.sending.outgoing import LargeVersion
+from rucket.service.geo.sending.piece_sending import PIECE_SIZE_BYTES, send_in_pieces
 from tests.unit.fakes import Node
 from tests.unit.state.applied_log import metadata
 

@@ -3,8 +3,8 @@
 import pytest
 
 from rucket.model.messages.region_messages import PIECE_SIZE_BYTES_MAX, UploadRequest
-from rucket.service.geo.incoming import upload_name
-from rucket.service.geo.uploads import open_upload, store_piece
+from rucket.service.geo.receiving.incoming import upload_name
+from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.state.commands import JoinRegions
 from tests.unit.state.applied_log import metadata
 

@@ -11,9 +11,9 @@ from rucket.model.objects.imports import RemoveVersion
 from rucket.model.records import AccessKey, Content, User
 from rucket.ports.index import Table
 from rucket.service.admin.bucket_administration import transfer_bucket
-from rucket.service.geo.former_peers import record_removal_of_peers
-from rucket.service.geo.joining import join_if_new
-from rucket.service.geo.rejoining import DetachedCommits, records_changes
+from rucket.service.geo.membership.former_peers import record_removal_of_peers
+from rucket.service.geo.membership.joining import join_if_new
+from rucket.service.geo.membership.rejoining import DetachedCommits, records_changes
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state import commands
 from rucket.state.changes import VersionChange

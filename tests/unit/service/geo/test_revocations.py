@@ -13,8 +13,8 @@ from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.model.errors import ConfigurationError, LimitExceeded
 from rucket.model.messages.region_messages import Result
 from rucket.ports.index import Table
-from rucket.service.geo import restoring
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.recovery import restoring
 from rucket.service.identity import iam, user_administration
 from rucket.service.identity.user_administration import UserRequest
 from rucket.service.identity.users import find_credentials, find_requester

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from rucket.service.geo.send_order import Entry, Kind, Planned, SendOrder
+from rucket.service.geo.sending.send_order import Entry, Kind, Planned, SendOrder
 
 
 def _object(kind, *names):

@@ -12,7 +12,7 @@ from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Sender, key_versions
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.declarations.applying import apply_declarations
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.state.rows import find_bucket
 from tests.unit.service.sessions.store import policy
 

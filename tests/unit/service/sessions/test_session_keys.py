@@ -11,8 +11,8 @@ import pytest
 from rucket.model.errors import InvalidToken, RegionUnreachableError, ServiceUnavailable
 from rucket.ports.index import Table
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.outgoing import OutgoingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.service.sessions.issuing import issue
 from rucket.service.sessions.key_rotation import RETENTION_MS, ROTATION_INTERVAL_MS, SessionKeys

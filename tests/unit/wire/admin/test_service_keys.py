@@ -10,7 +10,7 @@ import pytest
 from rucket.ports.index import Table
 from rucket.recovery.report import VerifyReport
 from rucket.recovery.verify_index import IndexCheck
-from rucket.service.geo.incoming import IncomingChanges
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.identity import iam
 from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.identity.users import find_credentials, find_requester

@@ -20,10 +20,10 @@ from rucket.policy.access_control_list import canned_acl
 from rucket.policy.requester import ANONYMOUS
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, authorize
 from rucket.service.commits import committed
-from rucket.service.geo.former_peers import record_removal_of_peers
-from rucket.service.geo.grant_order import claimed_position
-from rucket.service.geo.incoming import IncomingChanges
-from rucket.service.geo.stream_notes import STREAM_PREFIX
+from rucket.service.geo.membership.former_peers import record_removal_of_peers
+from rucket.service.geo.permissions.grant_order import claimed_position
+from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
+from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.rows import applied_position, find_bucket

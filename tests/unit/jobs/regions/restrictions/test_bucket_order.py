@@ -16,13 +16,13 @@ from rucket.model.grant_order import EARLIER_ACCESS, DeliveryProgress
 from rucket.model.identifiers.imported_ids import IMPORTED
 from rucket.model.records import Content, Retention
 from rucket.policy.requester import Requester
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.global_writes import GlobalWrites
-from rucket.service.geo.peers import Peer
-from rucket.service.geo.pending import pending_note
-from rucket.service.geo.region_commits import RegionCommits
-from rucket.service.geo.send_order import Entry, SendOrder, plan
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.pending import pending_note
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.requests.global_writes import GlobalWrites
+from rucket.service.geo.requests.region_commits import RegionCommits
+from rucket.service.geo.sending.peers import Peer
+from rucket.service.geo.sending.send_order import Entry, SendOrder, plan
 from rucket.state import commands
 from rucket.state.changes import BucketChange, VersionChange, changes_of
 from rucket.state.commands import DeleteBucket, EndStream, StreamNote

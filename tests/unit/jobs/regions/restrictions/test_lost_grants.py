@@ -18,8 +18,8 @@ from rucket.model.buckets.delegation import Delegation
 from rucket.model.errors import RegionUnreachableError
 from rucket.service.authorization.decision import decide_action
 from rucket.service.bucket_replication.permissions import _trusts_replication
-from rucket.service.geo.grant_order import forget_removed_regions
-from rucket.service.geo.old_state import OldStateGuard
+from rucket.service.geo.permissions.grant_order import forget_removed_regions
+from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.s3 import buckets
 from rucket.service.sessions.delegations import delegated_access
 from rucket.state.changes import BucketChange

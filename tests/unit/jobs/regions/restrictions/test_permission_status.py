@@ -2,9 +2,9 @@
 
 import msgspec
 
-from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.permission_status import view_permissions
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.permission_status import view_permissions
+from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY
 from rucket.state.commands import StreamNote
 from rucket.state.rows import applied_position
 from tests.unit.jobs.regions.restrictions.accounts import ADA, Account, listing

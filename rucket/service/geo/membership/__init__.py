@@ -1,0 +1,1 @@
+"""Joins a region to the other regions, and keeps a region able to rejoin them."""

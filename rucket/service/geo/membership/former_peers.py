@@ -1,0 +1,44 @@
+"""Distinguishes the removal of the last peer from a start without the `[geo]` settings.
+
+The stored comparisons show which regions were peers. A `geo.regions` list that contains only this
+region removes those peers. If the list is missing, replication may resume, and would then carry
+this region's deletions to the peers.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note, pair_states
+from rucket.service.geo.permissions.grant_order import forget_removed_regions
+from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.regions.restore_notes import may_rejoin
+from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
+
+if TYPE_CHECKING:
+    from rucket.service.context import ServiceContext
+
+
+def unconfigured_peers(context: ServiceContext) -> list[str]:
+    """Returns the regions that were peers, if `[geo]` is missing."""
+    if context.settings.other_regions or context.settings.region_rank is not None:
+        return []
+    return [name for name, state in context.index.read(pair_states).items() if state.reports]
+
+
+async def record_removal_of_peers(context: ServiceContext) -> None:
+    """Stops expecting a rejoin if `geo.regions` lists only this region.
+
+    Grants that wait for a removed region are marked as lost.
+    """
+    await forget_removed_regions(context)
+    if context.settings.other_regions or context.settings.region_rank is None:
+        return
+    states = context.index.read(pair_states)
+    if notes := [pair_note(name, PairState()) for name in states if states[name].reports]:
+        await commit_notes(context, *notes)
+    if context.index.read(lambda snapshot: may_rejoin(snapshot, context.clock.wall_ms())):
+        note = StreamNote(REJOIN_DEADLINE, bytes(8))
+        command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, (note,))
+        committed(await context.commits.commit(command))

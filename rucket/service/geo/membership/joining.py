@@ -1,0 +1,109 @@
+"""Joins a region to multi-region replication.
+
+An empty region joins automatically. A region with existing data waits for an operator, who can
+review the data first.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.errors import InvalidRequest
+from rucket.ports.index import Table
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.membership.rejoining import record_empty_start
+from rucket.service.geo.membership.unrecorded_changes import (
+    record_bucket_settings,
+    record_deleted_keys,
+)
+from rucket.state.commands import JoinRegions
+from rucket.state.inspection.recount import all_rows
+from rucket.state.regions.registers import RegisterKind, find_register
+from rucket.state.regions.restore_notes import is_recorded_restore
+from rucket.state.rows import BUCKET, USER
+from rucket.state.rules.bucket_merging import joined_region_name
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+
+
+class JoinResult(msgspec.Struct, frozen=True):
+    """The existing buckets and users that a joining region contributes.
+
+    Attributes:
+        buckets: The buckets created before joining. Each is merged with any bucket of the same name
+            and owner in other regions.
+        is_planned: Whether this was a dry run.
+    """
+
+    region: str
+    buckets: tuple[str, ...]
+    users: tuple[str, ...]
+    is_planned: bool
+
+
+async def join_if_new(context: ServiceContext) -> bool:
+    """Adds this region to multi-region replication if it has no existing data.
+
+    Returns whether the region has joined, either now or earlier.
+    """
+    with context.index.snapshot() as snapshot:
+        if joined_region_name(snapshot):
+            return True
+        buckets, users = _preexisting_names(snapshot)
+        if buckets or users:
+            return False
+    await _join(context)
+    await record_empty_start(context)
+    return True
+
+
+async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
+    """Adds this region and all of its existing data to multi-region replication.
+
+    Raises:
+        InvalidRequest: No other regions are configured, or the region has already joined.
+    """
+    if not context.settings.other_regions:
+        raise InvalidRequest(
+            "No other regions are configured on this server. Add a [geo] section to the settings."
+        )
+    with context.index.snapshot() as snapshot:
+        if joined_region_name(snapshot):
+            raise InvalidRequest("This region has already joined the other regions.")
+        buckets, users = _preexisting_names(snapshot)
+    if not is_planned:
+        await _join(context)
+    return JoinResult(context.settings.region, buckets, users, is_planned)
+
+
+async def _join(context: ServiceContext) -> None:
+    if not context.index.read(is_recorded_restore):
+        # An earlier release did not mark every store that it restored from a region's backup.
+        await record_bucket_settings(context)
+        await record_deleted_keys(context)
+    commit_id = new_commit_id(context)
+    committed(await context.commits.commit(JoinRegions(commit_id, context.settings.region)))
+
+
+def _preexisting_names(snapshot: Snapshot) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Returns the buckets and users that were created without multi-region replication."""
+    buckets = tuple(
+        name
+        for name in _names(snapshot, Table.BUCKETS)
+        if find_register(snapshot, RegisterKind.BUCKET, name) is None
+    )
+    users = tuple(
+        name
+        for name in _names(snapshot, Table.USERS)
+        if find_register(snapshot, RegisterKind.USER, name) is None
+    )
+    return buckets, users
+
+
+def _names(snapshot: Snapshot, table: Table) -> list[str]:
+    codec = BUCKET if table is Table.BUCKETS else USER
+    return [codec.decode(value).name for _, value in all_rows(snapshot, table)]

@@ -1,0 +1,208 @@
+"""Keeps a store that runs without `[geo]` able to rejoin the other regions.
+
+Such a store either has joined before, or was restored from the backup of a region. Its changes
+need replication timestamps and tombstones, or the other regions would undo them. A change that
+cannot be merged at all is refused.
+
+::
+
+    STREAMS   ordered("rejoin"), "deadline"     until when a restored region is expected to rejoin
+                                 "region"       the name of the backed-up region, if it is known
+                                 "standalone"   a restore found that its backup had no peers
+                                 "empty"        the first peers of a region that joined without data
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from typing_extensions import override
+
+from rucket.model.errors import InvalidRequest
+from rucket.model.feature_versions import ADMISSION_VERSION, EXPIRATIONS_VERSION
+from rucket.ports.commits import Commits
+from rucket.ports.index import Table
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.membership.former_peers import unconfigured_peers
+from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import DeleteObject, NoteStream, StreamNote
+from rucket.state.regions.restore_notes import (
+    REGION_KEY,
+    is_restored_region,
+    may_rejoin,
+    restore_note,
+)
+from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM, next_bucket_id
+from rucket.state.rules.bucket_merging import joined_region_name
+
+if TYPE_CHECKING:
+    from rucket.model.records import Record
+    from rucket.ports.index import IndexReader, Snapshot
+    from rucket.service.context import ServiceContext
+
+JOINED_AS: Final = "restoring"
+"""The region name of a store while a backup is being restored into it."""
+
+_EMPTY_KEY: Final = b"empty"
+_STANDALONE_KEY: Final = b"standalone"
+_REJOIN_MS: Final = 24 * 60 * 60 * 1000
+"""How long a restored store is expected to rejoin, if it may never have had peers."""
+
+_NO_DEADLINE_MS: Final = 2**63
+
+
+def stored_region_name(snapshot: Snapshot) -> str:
+    """Returns the name under which this store has joined other regions, or an empty string."""
+    name = joined_region_name(snapshot)
+    return "" if name == JOINED_AS else name
+
+
+def records_changes(snapshot: Snapshot) -> bool:
+    """Returns whether this store keeps timestamps and tombstones even without `[geo]`."""
+    return bool(stored_region_name(snapshot)) or is_restored_region(snapshot)
+
+
+def origin_of(snapshot: Snapshot, region: str) -> str | None:
+    """Returns the regions from which this store's old data may come, if not only from itself.
+
+    The result is empty if each version's home region must stand in (`SentVersion.origin`).
+    """
+    origin = former_name(snapshot, region)
+    return first_peers(snapshot) if origin is None else origin
+
+
+def former_name(snapshot: Snapshot, region: str) -> str | None:
+    """Returns the name under which this store's data was replicated before a restore or a rename.
+
+    The result is None if there was no such name, and empty if the backup did not include it.
+    """
+    if (joined := stored_region_name(snapshot)) not in ("", region):
+        return joined
+    return (
+        (restore_note(snapshot, REGION_KEY) or b"").decode()
+        if is_restored_region(snapshot)
+        else None
+    )
+
+
+def first_peers(snapshot: Snapshot) -> str | None:
+    """Returns the comma-separated regions that backfilled this region, if it started empty."""
+    note = restore_note(snapshot, _EMPTY_KEY)
+    return note.decode() if note else None
+
+
+async def record_empty_start(context: ServiceContext) -> None:
+    """Records that this region has joined without ever having had a bucket, if that is so.
+
+    Its backfill cannot tell live versions from old state. The other regions must therefore check
+    the versions that it passes on, although it was not a member when they purged tombstones.
+    """
+    peers = ",".join(context.settings.other_regions)
+    with context.index.snapshot() as snapshot:
+        if snapshot.scan(Table.BUCKETS, b"", None, 1):
+            return
+        is_empty = next_bucket_id(snapshot) == 1 and bool(stored_region_name(snapshot))
+        is_due = is_empty and cluster_version(snapshot) >= ADMISSION_VERSION
+        if not is_due or first_peers(snapshot) or not peers:
+            return
+    notes = (StreamNote(_EMPTY_KEY, peers.encode()),)
+    committed(
+        await context.commits.commit(NoteStream(new_commit_id(context), REJOIN_STREAM, None, notes))
+    )
+
+
+async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
+    """Records whether the backup that is being restored belongs to a region."""
+    name = await context.tasks.run_blocking(backup.read, _backed_up_region)
+    version, notes = context.index.read(cluster_version), []
+    if name is not None and version >= EXPIRATIONS_VERSION:
+        deadline_ms = _NO_DEADLINE_MS if name else context.clock.wall_ms() + _REJOIN_MS
+        notes.append(StreamNote(REJOIN_DEADLINE, deadline_ms.to_bytes(8)))
+    if version >= ADMISSION_VERSION:
+        key = _STANDALONE_KEY if name is None else REGION_KEY
+        notes.append(StreamNote(key, (name or "").encode()))
+    if notes:
+        command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, tuple(notes))
+        committed(await context.commits.commit(command))
+
+
+def refuse_until_rejoined(context: ServiceContext, subject: str) -> None:
+    """Refuses a change that cannot be merged, while this store is expected to rejoin.
+
+    Raises:
+        InvalidRequest: The store runs without `[geo]`, and has not left its peers.
+    """
+    if context.settings.other_regions or context.settings.region_rank is not None:
+        return
+    with context.index.snapshot() as snapshot:
+        is_restored = may_rejoin(snapshot, context.clock.wall_ms())
+    if is_restored or unconfigured_peers(context):
+        raise InvalidRequest(
+            f"{subject} is not possible now, because this server has the data of a replicated "
+            "region and the other regions could not merge the change. Add the [geo] settings. If "
+            "this server will not rejoin, list only its own region in geo.regions."
+        )
+
+
+class DetachedCommits(Commits):
+    """Sets the `region` field of commands in a store without `[geo]`, if the store may rejoin.
+
+    Every command reads the index, because a backup is restored into a running server.
+    """
+
+    def __init__(self, commits: Commits, index: IndexReader, configured_region: str) -> None:
+        self._commits = commits
+        self._index = index
+        self._configured_region = configured_region
+        self._checked_rows: tuple[bytes | None, bytes | None] | None = None
+        self._stored_region = ""
+        self._is_restored = False
+
+    @override
+    async def commit(self, command: Record) -> Record:
+        if "region" in command.__struct_fields__:
+            self._index.read(self._refresh)
+            if self._stored_region:
+                command = msgspec.structs.replace(command, region=self._stored_region)
+            # A backup's lifecycle rules may be outdated, so rejoining must undo their deletions.
+            elif self._is_restored and not _is_expiration(command):
+                command = msgspec.structs.replace(command, region=self._configured_region)
+        return await self._commits.commit(command)
+
+    def _refresh(self, snapshot: Snapshot) -> None:
+        # A restore writes its note before any bucket or user, which advance the epoch. Unlike the
+        # note, these two rows are cached, so an ordinary write opens no snapshot here.
+        name = snapshot.get(Table.META, JOINED_REGION_NAME)
+        rows = name, snapshot.get(Table.META, AUTHORIZATION_EPOCH)
+        if rows != self._checked_rows:
+            stored_region = stored_region_name(snapshot)
+            self._is_restored = not stored_region and is_restored_region(snapshot)
+            self._stored_region, self._checked_rows = stored_region, rows
+
+    @override
+    async def sync(self) -> None:
+        await self._commits.sync()
+
+    @override
+    async def ready(self) -> bool:
+        return await self._commits.ready()
+
+
+def _is_expiration(command: Record) -> bool:
+    return isinstance(command, DeleteObject) and command.expiration is not None
+
+
+def _backed_up_region(backup: Snapshot) -> str | None:
+    """Returns the name of a backup's region, or None if the backed-up store never had peers.
+
+    Backups from earlier releases do not include the name. The result is then empty if the backup
+    has rows that only replication or an earlier restore can have written.
+    """
+    if name := stored_region_name(backup) or (restore_note(backup, REGION_KEY) or b"").decode():
+        return name
+    if restore_note(backup, _STANDALONE_KEY) is not None:
+        return None
+    tables = Table.REGISTERS, Table.TOMBSTONES
+    return "" if any(backup.scan(table, b"", None, 1) for table in tables) else None

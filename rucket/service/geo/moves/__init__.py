@@ -1,0 +1,1 @@
+"""Sends the two halves of a move or rename in a safe order."""

@@ -1,0 +1,1 @@
+"""Lets restrictions overtake object data, and keeps grants behind that data."""

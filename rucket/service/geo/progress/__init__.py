@@ -1,0 +1,1 @@
+"""Records how far replication has come, and derives its status."""

@@ -1,0 +1,219 @@
+"""Computes the replication backlog and lag for each other region from the local index and log."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from rucket.model.errors import LogPositionLostError
+from rucket.model.hlc import physical_ms_of
+from rucket.ports.index import Table
+from rucket.service.geo.comparison.reports import PeerComparison, view_peer
+from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.pending import COUNTED_MAX, PendingBacklog, pending_backlog
+from rucket.service.geo.progress.permission_status import PermissionsView, view_permissions
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC_KEY,
+    STATE_KEY,
+    STREAM_PREFIX,
+    WITHHELD_KEY,
+    StreamState,
+    decode_state,
+)
+from rucket.state.changes import changes_of
+from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
+from rucket.state.grants.pending_grants import pending_summary
+from rucket.state.rows import applied_position
+from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.rules.stream_rules import stream_note, stream_position
+
+if TYPE_CHECKING:
+    from rucket.model.records import StreamPosition
+    from rucket.ports.index import ReadSnapshot
+    from rucket.ports.log import LogReader
+    from rucket.service.context import GatewayContext, ServiceSettings
+
+_COUNTED_MAX: Final = 10_000
+_READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
+_CONFLICTS_COUNTED_MAX: Final = 10_000
+_MS_PER_S: Final = 1000
+_WITHHELD: Final = "Some identity records or settings are withheld until that region is upgraded"
+
+
+class OtherRegionView(msgspec.Struct, frozen=True):
+    """Another region as reported by the admin API.
+
+    Attributes:
+        state, reason: See `StreamState`. The state is ``starting`` until the stream first reports.
+        lag_s: The age of the oldest undelivered change. During a full sync, the time since the
+            region fell behind.
+        waiting_records: The number of undelivered changes.
+        waiting_bytes: The total size of the undelivered objects.
+        sent_objects: The number of changes delivered since the stream began.
+        clock_ahead_ms: How far the local clock is ahead of the other region's clock.
+        pending_versions: The number of versions that could not be delivered and are being retried.
+            The lag and the waiting changes include these versions.
+        comparison: The last comparison with the region.
+        permissions: Whether the changes to identities and bucket settings work in the region.
+    """
+
+    name: str
+    state: str
+    reason: str
+    lag_s: float
+    waiting_records: int
+    waiting_bytes: int
+    sent_objects: int
+    clock_ahead_ms: int
+    pending_versions: int = 0
+    comparison: PeerComparison | None = None
+    permissions: PermissionsView | None = None
+
+
+class GeoView(msgspec.Struct, frozen=True):
+    """The multi-region status of the local region.
+
+    Attributes:
+        conflict_count: The number of versions that lost to a concurrent write in another region.
+        pending_grants: The number of grants from other regions that do not work here yet.
+    """
+
+    region: str
+    is_joined: bool
+    conflict_count: int
+    regions: tuple[OtherRegionView, ...]
+    pending_grants: int = 0
+
+
+async def view_regions(context: GatewayContext) -> GeoView:
+    """Returns the replication status of this region and of each other region."""
+    return await context.tasks.run_blocking(_view, context)
+
+
+def _view(context: GatewayContext) -> GeoView:
+    assert context.offloading_index is not None, (
+        "every gateway process has an offloading index reader"
+    )
+    assert context.open_log is not None, "every gateway process can open the log"
+    index_state = context.offloading_index.read(partial(_poll, context.settings))
+    with closing(context.open_log()) as log:
+        return _describe(context, index_state, log)
+
+
+class _IndexState(NamedTuple):
+    """The stream state read from the index.
+
+    `streams` maps each region to its position, its state, the time since which it has needed a
+    full sync (0 if none is needed), and its pending versions.
+    """
+
+    applied: int
+    is_joined: bool
+    conflict_count: int
+    streams: dict[str, tuple[StreamPosition | None, StreamState, int, PendingBacklog]]
+    comparisons: dict[str, PeerComparison]
+    permissions: dict[str, PermissionsView]
+    pending_grants: int
+
+
+def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
+    streams, comparisons = {}, {}
+    for name in settings.other_regions:
+        # The status requires a different permission, so it does not list the undecided versions.
+        comparisons[name] = msgspec.structs.replace(view_peer(snapshot, settings, name), gaps=())
+        note = stream_note(snapshot, STREAM_PREFIX + name, STATE_KEY)
+        state = StreamState("starting") if note is None else decode_state(note)
+        full_sync = stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY)
+        since_hlc = 0 if full_sync is None else FullSync.decode(full_sync).since_hlc
+        pending = pending_backlog(snapshot, STREAM_PREFIX + name)
+        is_withheld = stream_note(snapshot, STREAM_PREFIX + name, WITHHELD_KEY) is not None
+        reasons = state.reason, _WITHHELD if is_withheld else "", _describe_pending(pending)
+        state = msgspec.structs.replace(state, reason=". ".join(filter(None, reasons)))
+        streams[name] = stream_position(snapshot, STREAM_PREFIX + name), state, since_hlc, pending
+    conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
+    applied, _ = applied_position(snapshot)
+    return _IndexState(
+        applied,
+        bool(joined_region_name(snapshot)),
+        len(conflicts),
+        streams,
+        comparisons,
+        {name: view_permissions(snapshot, name) for name in settings.other_regions},
+        pending_summary(snapshot).count,
+    )
+
+
+def _describe_pending(pending: PendingBacklog) -> str:
+    oldest, count = pending.oldest, pending.version_count
+    if oldest is None:
+        return ""
+    amount = "1 version is" if count == 1 else f"{count:,} versions are"
+    return (
+        f"{'At least ' if count == COUNTED_MAX else ''}{amount} pending and will be retried. The "
+        f"oldest is {oldest.bucket_name}/{oldest.key}: {oldest.reason}"
+    )
+
+
+def _describe(context: GatewayContext, index_state: _IndexState, log: LogReader) -> GeoView:
+    now_ms = context.clock.wall_ms()
+    regions = []
+    for name, (position, state, sync_since_hlc, pending) in index_state.streams.items():
+        count, size_bytes, since_ms = _measure_backlog(log, position, index_state.applied)
+        found_ms = [since_ms] if count else []
+        found_ms += [physical_ms_of(hlc) for hlc in (sync_since_hlc, pending.oldest_hlc) if hlc]
+        lag_s = max(0.0, (now_ms - min(found_ms, default=now_ms)) / _MS_PER_S)
+        regions.append(
+            OtherRegionView(
+                name,
+                state.state,
+                state.reason,
+                round(lag_s, 3),
+                count + pending.version_count,
+                size_bytes + pending.size_bytes,
+                state.sent_count,
+                state.ahead_ms,
+                pending_versions=pending.version_count,
+                comparison=index_state.comparisons[name],
+                permissions=index_state.permissions[name],
+            )
+        )
+    return GeoView(
+        context.settings.region,
+        index_state.is_joined,
+        index_state.conflict_count,
+        tuple(regions),
+        index_state.pending_grants,
+    )
+
+
+def _measure_backlog(
+    log: LogReader, position: StreamPosition | None, applied: int
+) -> tuple[int, int, int]:
+    """Returns the number and total size of the undelivered changes, and the time of the oldest.
+
+    Large backlogs are estimated.
+    """
+    if position is None:
+        return 0, 0, 0
+    after = position.sequence_number
+    if applied - after > _COUNTED_MAX:
+        return applied - after, 0, physical_ms_of(position.hlc)
+    count = size_bytes = since_ms = 0
+    while after < applied:
+        try:
+            entries = log.read(after, applied, _READ_SIZE_BYTES_MAX)
+        except LogPositionLostError:
+            return applied - after, 0, physical_ms_of(position.hlc)
+        for entry in entries:
+            command = decode_command(entry.payload)
+            if not changes_of(command, entry.hlc):
+                continue
+            count += 1
+            since_ms = since_ms or physical_ms_of(entry.hlc)
+            if isinstance(command, PutObject | CompleteMultipartUpload):
+                size_bytes += command.metadata.size_bytes
+        after = entries[-1].sequence_number
+    return count, size_bytes, since_ms

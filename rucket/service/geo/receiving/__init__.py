@@ -1,0 +1,1 @@
+"""Checks and applies the changes that other regions send."""

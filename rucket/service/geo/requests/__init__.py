@@ -1,0 +1,1 @@
+"""Consults other regions while a client's request waits."""

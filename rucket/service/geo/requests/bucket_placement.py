@@ -1,0 +1,71 @@
+"""Admin API operations that show and change a bucket's home region and consistency."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+from rucket.model.buckets.configurations import PLACEMENT, encode_configuration
+from rucket.model.errors import InvalidArgument
+from rucket.service.context import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
+from rucket.service.geo.requests.coordination import coordinator_of
+from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.s3.buckets import existing_bucket, put_configuration
+
+
+class PlacementChange(msgspec.Struct, forbid_unknown_fields=True):
+    """Changes to `rucket.model.buckets.configurations.BucketPlacement`. None leaves a setting
+    unchanged.
+    """
+
+    home_region: str | None = None
+    consistency: Literal["Local", "Regional", "Global"] | None = None
+    reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None = None
+
+
+class PlacementView(msgspec.Struct, frozen=True):
+    """The multi-region settings of a bucket, as reported by the admin API."""
+
+    bucket: str
+    home_region: str
+    consistency: str
+    reads: str
+
+
+def view_placement(context: ServiceContext, name: str) -> PlacementView:
+    """Returns a bucket's home region, consistency and read policy.
+
+    Raises:
+        NoSuchBucket: The bucket does not exist.
+    """
+    bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
+    placement = placement_of(bucket)
+    home = home_of(context.settings, bucket)
+    return PlacementView(name, home, placement.consistency, placement.reads)
+
+
+async def set_bucket_placement(context: ServiceContext, name: str, change: PlacementChange) -> None:
+    """Changes a bucket's multi-region settings in all regions.
+
+    Raises:
+        NoSuchBucket: The bucket does not exist.
+        InvalidArgument: The home region is unknown.
+    """
+    regions = context.settings.region, *context.settings.other_regions
+    if change.home_region is not None and change.home_region not in regions:
+        raise InvalidArgument(
+            f"The home region is unknown. home_region must be one of {', '.join(regions)}."
+        )
+    bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
+    updates = {
+        field: value
+        for field in change.__struct_fields__
+        if (value := getattr(change, field)) is not None
+    }
+    changed = msgspec.structs.replace(placement_of(bucket), **updates)
+    await put_configuration(context, bucket, PLACEMENT, encode_configuration(changed))
+    coordinator = coordinator_of(context)
+    if coordinator is not None:
+        # A region that still follows the old settings would decide conditional writes by itself.
+        await coordinator.keys.announce_bucket(name)

@@ -1,0 +1,478 @@
+"""Synchronizes individual keys with another region while a client request waits.
+
+::
+
+    push   this region's state of the keys ──> merged by the other region
+    pull   the other region's state of the keys ──> merged by this region
+
+Both directions use the normal replication messages and merge rules. They apply the same changes as
+the replication stream, but sooner. A pull includes small bodies and waits for the stream to deliver
+large bodies.
+
+A stream carries only its own region's writes, and that region may be down. If a large version was
+written in a third region, a pull therefore asks the peer to relay it. The same request brings the
+new name of a moved object, without which this region refuses to delete the old name.
+"""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
+from rucket.model.messages.key_messages import (
+    OBJECTS_PER_REQUEST_MAX,
+    KeyReply,
+    KeyRequest,
+    ObjectRef,
+)
+from rucket.model.messages.region_messages import Result, SentRemoval, SentVersion
+from rucket.ports.index import read_ahead
+from rucket.service.geo.key_state import newest_versions, removals_of, state_of
+from rucket.service.geo.moves.move_order import links_of, require_replacements
+from rucket.service.geo.receiving.incoming import IncomingChanges
+from rucket.service.geo.recovery.key_histories import read_histories
+from rucket.service.geo.requests.placement import home_of, placement_of
+from rucket.service.geo.sending.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
+from rucket.service.geo.sending.outgoing import SMALL_SIZE_BYTES_MAX, OutgoingBatch
+from rucket.service.geo.sending.peers import majority_of, reach_quorum
+from rucket.state.changes import BucketChange, VersionChange
+from rucket.state.rows import find_bucket
+from rucket.state.rules.bucket_merging import joined_region_name
+from rucket.state.versions.object_versions import find_version, name_of
+from rucket.state.versions.tombstones import find_tombstone, is_known
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.model.messages.region_messages import Batch, SentChange
+    from rucket.model.records import BucketInfo
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+    from rucket.service.geo.sending.outgoing import OutgoingChanges
+    from rucket.service.geo.sending.peers import Peer
+    from rucket.state.changes import Change
+
+    Select = Callable[[Snapshot, BucketInfo, ObjectRef], list[Change]]
+
+PULL_TIMEOUT_S: Final = 10.0
+
+_BEST_EFFORT_TIMEOUT_S: Final = 3.0
+_SKIP_UNRESPONSIVE_S: Final = 10.0
+_SLOW_LINK_BYTES_PER_S: Final = 1024 * 1024
+_POLL_PAUSE_S_MAX: Final = 1.0
+_RELAY_AFTER_S: Final = 1.0
+"""The delay before a peer is asked to relay a version.
+
+The stream from a healthy region usually delivers the version sooner, which saves a transfer.
+"""
+
+_RELAYS_MAX: Final = 8
+_CHANGES_PER_MESSAGE: Final = 500
+_KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
+"""The maximum number of keys to pull at a time.
+
+This is half the per-request limit, because a pull may add a second object reference for each key.
+"""
+
+
+class StillReplicatingError(RegionUnreachableError):
+    """Another region has a change that did not arrive in this region in time."""
+
+
+class KeySync:
+    """Pushes and pulls keys, and handles pulls from other regions.
+
+    Attributes:
+        peers: the other regions, by name.
+    """
+
+    def __init__(
+        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+    ) -> None:
+        self._context = context
+        self._outgoing = outgoing
+        self._incoming = IncomingChanges(context)
+        self._skipped_until_s: dict[str, float] = {}
+        self._relays: set[tuple[str, Change]] = set()
+        self.peers = {peer.name: peer for peer in peers}
+
+    async def push(
+        self, peer: Peer, bucket_name: str, refs: Sequence[ObjectRef]
+    ) -> list[ObjectRef]:
+        """Send the local state of a bucket and some of its objects to a peer, and wait for the
+        merge.
+
+        Returns:
+            The versions that the peer has deleted or replaced, or does not admit.
+
+        Raises:
+            OperatingError: the region is unreachable, or did not merge everything in time.
+        """
+        self._check_joined()
+        changes = await self._context.index.resolve(self._changes, bucket_name, refs, state_of)
+        gone: list[ObjectRef] = []
+
+        async def send(peer: Peer) -> bool:
+            # The peer usually has most versions, so the first pass carries no data.
+            wanted: list[Change] = []
+            for start in range(0, len(changes), _CHANGES_PER_MESSAGE):
+                subset = changes[start : start + _CHANGES_PER_MESSAGE]
+                encoded = await self._encode(subset)
+                encoded.check_complete()
+                response = await peer.call(
+                    peer.messages, TIMEOUT_S, peer.region.send_changes, encoded.batch
+                )
+                results = zip(encoded.sources, response.results, strict=True)
+                await self._send_replacements(peer, subset, response.results)
+                wanted += [subset[source] for source, result in results if result not in MERGED]
+                gone.extend(
+                    ObjectRef(sent.key, name_of(sent.metadata))
+                    for sent, result in zip(encoded.batch.changes, response.results, strict=True)
+                    if isinstance(sent, SentVersion) and result is Result.GONE
+                )
+            while wanted:
+                encoded = await self._encode(wanted, with_data=True)
+                if not await deliver(peer, self._outgoing, encoded) <= MERGED:
+                    return False
+                wanted = wanted[encoded.change_count :]
+            return True
+
+        if not await reach_quorum(self._context.tasks, [peer], 1, send, TIMEOUT_S):
+            raise RegionUnreachableError(f"region {peer.name} did not confirm the changes")
+        return gone
+
+    async def pull(
+        self,
+        peer: Peer,
+        bucket_name: str,
+        refs: Sequence[ObjectRef],
+        *,
+        timeout_s: float = PULL_TIMEOUT_S,
+        waits_for_large: bool = False,
+    ) -> KeyReply | None:
+        """Fetch the state of a bucket and some of its objects from a peer, and merge it locally.
+
+        The peer merges this region's bucket configuration before it reads the objects.
+
+        Args:
+            waits_for_large: whether the timeout grows with the size of the missing versions.
+
+        Returns:
+            The last reply, or None if the peer runs a release that does not support pulls.
+
+        Raises:
+            StillReplicatingError: the peer responded, but its changes did not arrive in time.
+            OperatingError: the peer is unreachable, or this region cannot store the changes.
+        """
+        self._check_joined()
+        reply = None
+        for start in range(0, max(len(refs), 1), _KEYS_PER_ROUND):
+            subset = refs[start : start + _KEYS_PER_ROUND]
+            reply = await self._pull(
+                peer, bucket_name, subset, timeout_s, waits_for_large=waits_for_large
+            )
+            if reply is None:
+                break
+        return reply
+
+    async def _pull(
+        self,
+        peer: Peer,
+        bucket_name: str,
+        refs: Sequence[ObjectRef],
+        timeout_s: float,
+        *,
+        waits_for_large: bool,
+    ) -> KeyReply | None:
+        clock = self._context.clock
+        started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
+        settled: set[ObjectRef] = set()
+        missing = await self._context.index.resolve(self._unsettled, bucket_name, refs, settled)
+        wanted: tuple[ObjectRef, ...] = ()
+        while True:
+            removals = await self._context.index.resolve(
+                self._changes, bucket_name, refs, removals_of
+            )
+            encoded = await self._encode(removals)
+            request = KeyRequest(encoded.batch, bucket_name, tuple(missing), with_data, wanted)
+            reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
+            if reply is None:
+                return None
+            await self._send_replacements(peer, removals, reply.results)
+            merged = await self._merge(reply.batch)
+            unmerged = [change for change, result in merged if result is not Result.TAKEN]
+            versions = [each for each in unmerged if isinstance(each, SentVersion)]
+            sizes = [version.metadata.size_bytes for version in versions]
+            is_merged = not unmerged and MERGED.issuperset(reply.results)
+            if is_merged:
+                settled.update(missing[: reply.object_count], _versions_in(reply.batch))
+                # A tombstone can uncover an older version, which the peer may have deleted too.
+                missing = await self._context.index.resolve(
+                    self._unsettled, bucket_name, refs, settled
+                )
+                if not missing:
+                    return reply
+            extra_s = sum(sizes) / _SLOW_LINK_BYTES_PER_S if waits_for_large else 0.0
+            if clock.monotonic_s() - started_s > timeout_s + extra_s:
+                raise StillReplicatingError(
+                    f"changes to bucket {bucket_name} have not arrived from region {peer.name}"
+                )
+            wanted = _moved(merged)
+            if clock.monotonic_s() - started_s >= _RELAY_AFTER_S:
+                wanted += _written_elsewhere(merged, peer.name)
+            wanted = wanted[:_RELAYS_MAX]
+            with_data = min(sizes, default=math.inf) <= SMALL_SIZE_BYTES_MAX
+            if not (is_merged and reply.object_count):
+                await self._context.tasks.sleep(pause_s)
+                pause_s = min(pause_s + RETRY_PAUSE_S / 2, _POLL_PAUSE_S_MAX)
+
+    async def _send_replacements(
+        self, peer: Peer, changes: Sequence[Change], results: Sequence[Result]
+    ) -> None:
+        """Delivers the moved objects without which a peer has refused some of the changes."""
+        if Result.NEEDS_REPLACEMENT in results:
+            with suppress(TimeoutError):  # The caller then reports the changes as missing.
+                await peer.messages.within(TIMEOUT_S, self._require_replacements(peer, changes))
+
+    async def _require_replacements(self, peer: Peer, changes: Sequence[Change]) -> None:
+        region, index = self._context.settings.region, self._context.index
+        links = links_of(changes)
+        await require_replacements(region, index, self._outgoing, peer, links, is_scan=True)
+
+    async def confirm(
+        self, peer: Peer, bucket_name: str, changes: Sequence[Change]
+    ) -> KeyReply | None:
+        """Ask whether `peer` has these changes, and which region is the bucket's home.
+
+        Returns:
+            None if the peer runs a release that does not support the request.
+        """
+        region, index = self._context.settings.region, self._context.index
+        await require_replacements(region, index, self._outgoing, peer, changes)
+        encoded = await self._encode(changes)
+        encoded.check_complete()
+        request = KeyRequest(encoded.batch, bucket_name, ())
+        return await peer.call(peer.messages, PULL_TIMEOUT_S, peer.region.read_keys, request)
+
+    async def respond(self, request: KeyRequest) -> KeyReply:
+        """Respond to a pull or a confirmation request from another region."""
+        context = self._context
+        if context.cluster is not None:
+            await context.cluster.read_barrier()
+        if request.history_from is not None:
+            return await context.index.query(read_histories, context.settings.region, request)
+        results = tuple(result for _, result in await self._merge(request.batch))
+        changes: list[Change] = []
+        ends = []
+
+        def find(snapshot: Snapshot) -> BucketInfo | None:
+            bucket = find_bucket(snapshot, request.bucket_name)
+            if bucket is not None:
+                changes.append(BucketChange(bucket.name))
+            for ref in request.objects:
+                changes.extend([] if bucket is None else state_of(snapshot, bucket, ref))
+                ends.append(len(changes))
+            return bucket
+
+        bucket = await context.index.query(find)
+        await self._start_relays(request)
+        encoded = await self._encode(changes, with_data=request.with_data)
+        # A version without a message was replaced or is unreadable, so its key must be read again.
+        sent = set(encoded.sources)
+        unsent = (
+            index
+            for index, change in enumerate(changes)
+            if isinstance(change, VersionChange) and index not in sent
+        )
+        covered = min(next(unsent, len(changes)), encoded.change_count)
+        home = "" if bucket is None else home_of(context.settings, bucket)
+        return KeyReply(results, encoded.batch, sum(end <= covered for end in ends), home)
+
+    async def _start_relays(self, request: KeyRequest) -> None:
+        """Start relaying the requested versions. The peer repeats its request until they arrive."""
+        peer = self.peers.get(request.batch.region)
+        if peer is None or not request.wanted:
+            return
+        for change in await self._context.index.resolve(
+            self._changes, request.bucket_name, request.wanted, state_of
+        ):
+            is_new = (
+                not isinstance(change, BucketChange) and (peer.name, change) not in self._relays
+            )
+            if is_new and len(self._relays) < _RELAYS_MAX:
+                self._relays.add((peer.name, change))
+                self._context.tasks.spawn(self._relay(peer, change), "relay version")
+
+    async def _relay(self, peer: Peer, change: Change) -> None:
+        try:
+            with suppress(OperatingError):
+                await self._require_replacements(peer, [change])
+                await deliver(peer, self._outgoing, await self._encode([change], with_data=True))
+        finally:
+            self._relays.discard((peer.name, change))
+
+    async def fetch_if_missing(self, bucket: BucketInfo, ref: ObjectRef) -> bool:
+        """Fetch an object that is missing locally, if a client could have seen it in another
+        region.
+
+        Unreachable regions are ignored, so that this region stays writable without them.
+
+        Returns:
+            False if another region has the object and it did not arrive in time.
+        """
+        if await self._context.index.look_up(find_version, bucket.bucket_id, ref.key, ref.version):
+            return True
+        peers, placement = list(self.peers.values()), placement_of(bucket)
+        if ref.version is not None or placement.reads == "Any":
+            needed = len(peers)
+        elif placement.consistency == "Global":
+            needed = majority_of(peers) if placement.reads == "Nearest" else len(peers)
+        elif placement.reads == "Nearest":
+            return True
+        else:
+            home = home_of(self._context.settings, bucket)
+            peers = [peer for peer in peers if peer.name == home]
+            needed = len(peers)
+        return await self._pull_if_reachable(peers, needed, bucket.name, [ref])
+
+    async def announce_bucket(self, bucket_name: str) -> None:
+        """Send a bucket's configuration to all regions that are reachable."""
+        peers = list(self.peers.values())
+        await self._pull_if_reachable(peers, len(peers), bucket_name, [])
+
+    async def _pull_if_reachable(
+        self, peers: Sequence[Peer], needed: int, bucket_name: str, refs: Sequence[ObjectRef]
+    ) -> bool:
+        """Pull from up to `needed` peers. Return False if a known change is still missing."""
+        clock, is_complete = self._context.clock, True
+
+        async def pull(peer: Peer) -> bool:
+            nonlocal is_complete
+            started_s = clock.monotonic_s()
+            if started_s < self._skipped_until_s.get(peer.name, -math.inf):
+                return False
+            try:
+                await self.pull(peer, bucket_name, refs, timeout_s=_BEST_EFFORT_TIMEOUT_S)
+            except StillReplicatingError:
+                is_complete = False
+                raise
+            except RegionUnreachableError:
+                if clock.monotonic_s() - started_s >= _BEST_EFFORT_TIMEOUT_S / 2:
+                    self._skipped_until_s[peer.name] = clock.monotonic_s() + _SKIP_UNRESPONSIVE_S
+                raise
+            return True
+
+        await reach_quorum(self._context.tasks, peers, needed, pull, PULL_TIMEOUT_S)
+        return is_complete
+
+    def _check_joined(self) -> None:
+        if not self._context.index.read(joined_region_name):
+            raise RegionRejectedError(
+                "this region has not joined the other regions. Run `rucket geo join`"
+            )
+
+    def _changes(self, bucket_name: str, refs: Sequence[ObjectRef], select: Select) -> list[Change]:
+        """Return a change for the bucket, followed by the changes that `select` finds for `refs`.
+
+        The list is empty if the bucket has been deleted. That deletion is left to the replication
+        stream, which first sends the deletions of the bucket's objects.
+        """
+        with self._context.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, bucket_name)
+            if bucket is None:
+                return []
+            rows = (change for ref in refs for change in select(snapshot, bucket, ref))
+            return [BucketChange(bucket_name), *dict.fromkeys(rows)]
+
+    def _unsettled(
+        self, bucket_name: str, refs: Sequence[ObjectRef], settled: set[ObjectRef]
+    ) -> list[ObjectRef]:
+        with self._context.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, bucket_name)
+            newest = [] if bucket is None else newest_versions(snapshot, bucket, refs)
+        return [ref for ref in dict.fromkeys([*refs, *newest]) if ref not in settled]
+
+    async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> OutgoingBatch:
+        """Encode the changes to one bucket.
+
+        If object data is included, the batch may fill up before all changes have been encoded.
+        """
+        return await self._context.tasks.run_blocking(self._encode_now, changes, with_data)
+
+    def _encode_now(self, changes: Sequence[Change], with_data: bool) -> OutgoingBatch:  # noqa: FBT001
+        encoded = self._outgoing.build_batch(changes, with_data=with_data)
+        # `report` limits a batch by the size of its bodies, even when it leaves the bodies out.
+        while not with_data and (count := encoded.change_count) < len(changes):
+            more = self._outgoing.build_batch(changes[count:], with_data=False)
+            batch = msgspec.structs.replace(
+                encoded.batch,
+                buckets=more.batch.buckets or encoded.batch.buckets,
+                changes=encoded.batch.changes + more.batch.changes,
+            )
+            sources = encoded.sources + [count + source for source in more.sources]
+            encoded = OutgoingBatch(
+                batch,
+                encoded.contents + more.contents,
+                sources,
+                count + more.change_count,
+                encoded.unreadable + more.unreadable,
+            )
+        return encoded
+
+    async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
+        """Merge a batch. Changes that need no retry are reported as TAKEN."""
+        new = await self._context.index.look_up(
+            lambda snapshot: [
+                index
+                for index, each in enumerate(read_ahead(snapshot, batch.changes, _is_known))
+                if not _is_known(snapshot, each)
+            ]
+        )
+        changes = tuple(batch.changes[index] for index in new)
+        response = await self._incoming.apply(msgspec.structs.replace(batch, changes=changes))
+        results = [Result.TAKEN] * len(batch.changes)
+        for index, result in zip(new, response.results, strict=True):
+            if result not in MERGED:
+                results[index] = result
+        return list(zip(batch.changes, results, strict=True))
+
+
+def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
+    """Return whether a change is a tombstone that is already stored here, and so needs no
+    commit.
+    """
+    if not isinstance(change, SentRemoval):
+        return False
+    known = find_tombstone(snapshot, change.bucket_name, change.key, change.version)
+    return is_known(snapshot, known, change.tombstone)
+
+
+def _moved(merged: Sequence[tuple[SentChange, Result]]) -> tuple[ObjectRef, ...]:
+    """Returns the keys whose changes wait for the replacement of a moved object."""
+    return tuple(
+        ObjectRef(change.key)
+        for change, result in merged
+        if result is Result.NEEDS_REPLACEMENT and isinstance(change, SentVersion | SentRemoval)
+    )
+
+
+def _written_elsewhere(
+    merged: Sequence[tuple[SentChange, Result]], region: str
+) -> tuple[ObjectRef, ...]:
+    """Return the versions whose data is missing and will not arrive in the stream from `region`."""
+    return tuple(
+        ObjectRef(change.key, name_of(change.metadata))
+        for change, result in merged
+        if result is Result.WANTED
+        and isinstance(change, SentVersion)
+        and change.metadata.home_region != region
+    )
+
+
+def _versions_in(batch: Batch) -> list[ObjectRef]:
+    versions = (change for change in batch.changes if isinstance(change, SentVersion))
+    return [ObjectRef(version.key, name_of(version.metadata)) for version in versions]

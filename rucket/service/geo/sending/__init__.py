@@ -1,0 +1,1 @@
+"""Builds, orders and sends the changes for other regions."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.jobs.garbage_age import measure_garbage
+from rucket.jobs.reclaiming.garbage_age import measure_garbage
 from tests.unit.service.world import World
 
 _DIRECT_QUERY = """

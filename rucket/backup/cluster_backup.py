@@ -20,7 +20,7 @@ from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.model.errors import (
     BackupTargetError,
     ConfigurationError,

@@ -18,8 +18,8 @@ from rucket.backup.restored_devices import RestoredDevices
 from rucket.datadir.access import check_mounts, prepare_data_directory
 from rucket.datadir.data_directory import LOCK_NAME, DataDirectory
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.blob_scrubbing import verify_blob
-from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
+from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model import layout
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.recovery.report import Area, VerifyReport

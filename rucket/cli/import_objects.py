@@ -33,7 +33,7 @@ from rucket.cli.import_connections import (
     with_rucket,
 )
 from rucket.cli.import_output import ImportProgress, print_reports
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.migration.objects.connection import (
     LISTING_TIMEOUT_S,
     OUTAGE_S_MAX,

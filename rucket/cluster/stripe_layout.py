@@ -29,7 +29,8 @@ TOLERATED_LOSSES: Final = 2
 
 
 class StripeLayoutCheck:
-    """Checks whether blobs still fit the cluster. Implements `rucket.jobs.reencoding.LayoutCheck`.
+    """Checks whether blobs still fit the cluster. Implements
+    `rucket.jobs.redundancy.reencoding.LayoutCheck`.
 
     Args:
         local: The local blob store.

@@ -30,7 +30,7 @@ from rucket.daemon.wiring.build import (
 from rucket.daemon.wiring.immediate_reads import build_immediate_reads
 from rucket.daemon.wiring.listeners import malformed_request_response
 from rucket.devices.node_devices import watch_devices
-from rucket.jobs.compaction import close_removed_segments
+from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.device_metrics import UnresponsiveDeviceMetrics

@@ -24,8 +24,8 @@ SUBSYSTEMS: Final = {
         "rucket.daemon.membership.cluster_nodes",
         "rucket.daemon.membership.failure_detection",
         "rucket.daemon.wiring.replicas",
-        "rucket.jobs.missed_deletions",
-        "rucket.jobs.reencoding",
+        "rucket.jobs.reclaiming.missed_deletions",
+        "rucket.jobs.redundancy.reencoding",
         "rucket.net.cluster.member_sockets",
     ),
     "database": (
@@ -37,7 +37,7 @@ SUBSYSTEMS: Final = {
     "regions": (
         "cryptography.x509",
         "rucket.daemon.wiring.refetch",
-        "rucket.jobs.history",
+        "rucket.jobs.regions.history",
         "rucket.jobs.regions.comparison",
         "rucket.jobs.regions.replication",
         "rucket.jobs.regions.restrictions.lane",

@@ -113,7 +113,7 @@ class ClusterMonitoring(Monitoring):
         return self._query(node, f"buckets/{bucket_id}", list[BucketSize])
 
     def latencies(self, node: str) -> Sequence[int] | None:
-        """See `rucket.jobs.governor.ClientLatencies.latencies`."""
+        """See `rucket.jobs.pacing.governor.ClientLatencies.latencies`."""
         return self._query(node, "latencies", list[int])
 
     def _query(self, node: str, query: str, kind: type[T]) -> T | None:

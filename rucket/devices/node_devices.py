@@ -21,7 +21,7 @@ from rucket.devices.file_caches import open_segments_max
 from rucket.devices.previous_node import ClusterMember, PreviousNode, find_previous_node
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import separate_disk_keys
-from rucket.jobs.compaction import Compaction
+from rucket.jobs.reclaiming.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionError
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics

@@ -71,7 +71,7 @@ class JobMetrics:
 
 
 class GarbageMetrics:
-    """Metrics for blobs that are awaiting garbage collection (`rucket.jobs.garbage_age`)."""
+    """Metrics for blobs that await garbage collection (`rucket.jobs.reclaiming.garbage_age`)."""
 
     def __init__(self) -> None:
         self._count = gauge(
@@ -97,7 +97,7 @@ class GarbageMetrics:
 
 
 class ScrubMetrics:
-    """The scrubber's progress and findings (`rucket.jobs.scrubbing`).
+    """The scrubber's progress and findings (`rucket.jobs.scrubbing.scrubber`).
 
     Args:
         kinds: all kinds of corruption. Each series starts at zero so that alerts can use it.
@@ -237,7 +237,7 @@ class BackupMetrics:
 
 
 class EventMetrics:
-    """Metrics for event delivery (`rucket.jobs.event_delivery`)."""
+    """Metrics for event delivery (`rucket.jobs.delivery.event_delivery`)."""
 
     def __init__(self) -> None:
         self._delivered = counter(
@@ -284,8 +284,8 @@ class EventMetrics:
 
 
 class AccessLogMetrics:
-    """Metrics for access log delivery (`rucket.jobs.access_logs`). Gateways also use this class to
-    count the lines that they drop.
+    """Metrics for access log delivery (`rucket.jobs.delivery.access_logs`). Gateways also use this
+    class to count the lines that they drop.
     """
 
     def __init__(self) -> None:
@@ -319,7 +319,7 @@ class AccessLogMetrics:
 
 
 class LifecycleMetrics:
-    """Metrics for lifecycle actions (`rucket.jobs.lifecycle`)."""
+    """Metrics for lifecycle actions (`rucket.jobs.lifecycle.lifecycle_job`)."""
 
     def __init__(self) -> None:
         self._actions = counter(
@@ -345,7 +345,7 @@ class LifecycleMetrics:
 
 
 class RotationMetrics:
-    """The progress of a key rotation (`rucket.jobs.key_rotation`)."""
+    """The progress of a key rotation (`rucket.jobs.keys.key_rotation`)."""
 
     def __init__(self) -> None:
         self._rows = counter(

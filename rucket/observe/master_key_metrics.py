@@ -6,7 +6,7 @@ from rucket.observe.metric_factory import gauge
 
 
 class MasterKeyMetrics:
-    """The usage of master keys, as seen by a node (`rucket.jobs.master_key_watch`)."""
+    """The usage of master keys, as seen by a node (`rucket.jobs.keys.master_key_watch`)."""
 
     def __init__(self) -> None:
         self._remaining = gauge(

@@ -21,7 +21,7 @@ class RepairMetrics:
 
     The values come from `rucket.cluster.blobs.replica_repair` (this node),
     `rucket.cluster.blobs.missing_replicas` (nodes that are down),
-    `rucket.cluster.blobs.surplus_replicas` and `rucket.jobs.reencoding`.
+    `rucket.cluster.blobs.surplus_replicas` and `rucket.jobs.redundancy.reencoding`.
 
     Args:
         on_report: receives this node's report at startup and whenever the report changes.

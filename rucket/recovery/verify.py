@@ -20,7 +20,7 @@ from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.devices.node_devices import NodeDevices, open_node_devices
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.blob_scrubbing import verify_blob
+from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model import layout
 from rucket.model.errors import (
     CorruptionError,

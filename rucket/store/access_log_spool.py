@@ -110,7 +110,7 @@ class AccessLogWriter:
 
 
 class AccessLogSpool:
-    """Implements `SpooledAccessLogs` from `rucket.jobs.access_logs`. All calls block."""
+    """Implements `SpooledAccessLogs` from `rucket.jobs.delivery.access_logs`. All calls block."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk

@@ -53,7 +53,7 @@ SCRUB_CURSOR: Final = DocumentFormat(SCRUB_CURSOR_FORMAT_VERSION, "cursor", _to_
 
 
 class ScrubCursorFile:
-    """Implements `CursorStore` from `rucket.jobs.scrubbing`. All calls block."""
+    """Implements `CursorStore` from `rucket.jobs.scrubbing.scrubber`. All calls block."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk

@@ -80,7 +80,7 @@ def test_segments_are_compacted_while_clients_read_and_write(tmp_path: Path) -> 
     for long, and all is there after a restart, and nothing that was deleted.
     """
     server = RucketProcess(tmp_path / "server", {"storage": STORAGE})
-    server.timers = {"rucket.jobs.compaction.PacedCompaction.__init__.idle_s": 2.0}
+    server.timers = {"rucket.jobs.reclaiming.compaction.PacedCompaction.__init__.idle_s": 2.0}
     with server:
         s3_client(server, ALICE).create_bucket(Bucket="bucket")
         workers = [Worker(s3_client(server, ALICE), number) for number in range(CLIENT_COUNT)]

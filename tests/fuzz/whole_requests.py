@@ -11,7 +11,7 @@ import base64
 from collections import deque
 from typing import TYPE_CHECKING
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.net.http.response_head import render_response_head
 from rucket.ports.index import Table
 from rucket.wire.sigv2.signature import sign

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.jobs.garbage import remove_orphans
+from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from tests.unit.collecting import collect_garbage

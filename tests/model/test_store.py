@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, invariant, precondition, rule
 
-from rucket.jobs.garbage import remove_orphans
+from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.model.records import BucketStatistics
 from rucket.service.reading import ByteSpan
 from rucket.state.rows import find_bucket, find_statistics

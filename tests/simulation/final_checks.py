@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.jobs.garbage import remove_orphans
+from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.model.errors import CorruptionError, DeviceForgottenError
 from rucket.model.names import BlobId
 from rucket.model.records import BucketStatistics

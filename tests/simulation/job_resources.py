@@ -16,8 +16,8 @@ from tests.simulator.process import SimulatedTasks
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.event_delivery import EventSink
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.delivery.event_delivery import EventSink
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.http_peer import HttpPeer
     from rucket.ports.regions import PeerRegion

@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
-    from rucket.jobs.event_delivery import EventSink
-    from rucket.jobs.log_follower import FollowerPorts
+    from rucket.jobs.delivery.event_delivery import EventSink
+    from rucket.jobs.delivery.log_follower import FollowerPorts
     from rucket.model.records import Record
     from rucket.ports.index import ReadSnapshot, Transaction
     from rucket.ports.log import ApplyEntries, Log, RefusePayloads

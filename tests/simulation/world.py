@@ -32,7 +32,7 @@ from rucket.devices.node_devices import (
     open_node_devices,
     prepare_node_devices,
 )
-from rucket.jobs.event_delivery import STREAM
+from rucket.jobs.delivery.event_delivery import STREAM
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits

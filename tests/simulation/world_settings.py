@@ -13,7 +13,7 @@ from rucket.store.sync_strategy import ALWAYS, SyncStrategy
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.jobs.event_delivery import EventSink
+    from rucket.jobs.delivery.event_delivery import EventSink
     from rucket.ports.asgi import Application
     from rucket.ports.index import Index
     from rucket.ports.log import Log

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from rucket.jobs.compaction import referenced_blobs
+from rucket.jobs.reclaiming.compaction import referenced_blobs
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.service.context import GatewayContext, ServiceSettings

@@ -63,7 +63,7 @@ class SlowReader:
 def server(tmp_path: Path) -> Iterator[RucketProcess]:
     """With one gateway."""
     server = RucketProcess(tmp_path, {"server": {"workers": 1}})
-    server.timers = {"rucket.jobs.garbage.garbage_job.interval_s": GARBAGE_INTERVAL_S}
+    server.timers = {"rucket.jobs.reclaiming.garbage.garbage_job.interval_s": GARBAGE_INTERVAL_S}
     with server:
         s3_client(server, ALICE).create_bucket(Bucket="bucket")
         yield server

@@ -25,7 +25,7 @@ QUICK_REBALANCING = {
     "rucket.cluster.blobs.missing_replicas.RECOUNT_S": 1.0,
     "rucket.cluster.blobs.surplus_removal.SETTLED_S": 6.0,
     "rucket.cluster.blobs.surplus_replicas.RETRY_S": 2.0,
-    "rucket.jobs.reencoding.RETRY_S": 2.0,
+    "rucket.jobs.redundancy.reencoding.RETRY_S": 2.0,
 }
 """Timers for clusters whose nodes change: with its own, a node takes 30 s or more to leave."""
 _QUERIES = frozenset({"status", "list-nodes", "locate"})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.jobs.garbage import GarbageCollector
+from rucket.jobs.reclaiming.garbage import GarbageCollector
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext

@@ -58,7 +58,7 @@ def scanning_peer(members: Members) -> BlobPeer | None:
 class MissingReplicaCounter:
     """A background job that counts the missing replicas in small steps.
 
-    Implements the `Compaction` protocol of `rucket.jobs.compaction`.
+    Implements the `Compaction` protocol of `rucket.jobs.reclaiming.compaction`.
 
     Blocks, and is not thread-safe.
 

@@ -23,9 +23,9 @@ Repair only adds files. A node keeps its fragment when the placement changes
 (`rucket.cluster.blobs.fragment_plan`), and deletes only a confirmed duplicate. A damaged file stays
 in use, also as a source of its own repair, until its replacement is durable.
 
-Each step does a limited amount of work and returns its cost, which `rucket.jobs.repair` uses to
-limit the rate. Work that waits for disks and peers goes into a queue, which that job advances on
-several threads between the steps. Only the steps change the list of missing blobs.
+Each step does a limited amount of work and returns its cost, which `rucket.jobs.redundancy.repair`
+uses to limit the rate. Work that waits for disks and peers goes into a queue, which that job
+advances on several threads between the steps. Only the steps change the list of missing blobs.
 """
 
 from __future__ import annotations

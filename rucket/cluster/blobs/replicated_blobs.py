@@ -444,8 +444,8 @@ class ReplicatedBlobs(Blobs):
         blob if it were written now.
 
         Any other node may still have the blob from an earlier placement. Such a node removes its
-        copy when it finds the deletion in the log (`rucket.jobs.missed_deletions`). If the blob was
-        never committed, the copy is removed as an orphan.
+        copy when it finds the deletion in the log (`rucket.jobs.reclaiming.missed_deletions`). If
+        the blob was never committed, the copy is removed as an orphan.
         """
         members = self._members
         names = {*holders_of(members.map, blob_id), *holders_of(members.full_map, blob_id)}

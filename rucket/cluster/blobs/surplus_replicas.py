@@ -2,7 +2,7 @@
 
 Surplus files arise when nodes are added or removed, and when a node substitutes for a node that is
 down. `rucket.cluster.blobs.surplus_removal` decides whether a removal is safe. Unreferenced blobs
-are orphans, which `rucket.jobs.garbage` removes.
+are orphans, which `rucket.jobs.reclaiming.garbage` removes.
 
 The job keeps a set of placement groups that are due for a scan. A placement change adds the groups
 that this node no longer holds. A group whose surplus files could not be removed is scanned again
@@ -81,8 +81,8 @@ class SurplusReplicaPorts:
 class SurplusReplicaRemover:
     """A background job that removes surplus replicas and fragments in small steps.
 
-    Implements the `Compaction` protocol of `rucket.jobs.compaction`. The methods block and are not
-    thread-safe.
+    Implements the `Compaction` protocol of `rucket.jobs.reclaiming.compaction`. The methods block
+    and are not thread-safe.
     """
 
     def __init__(self, ports: SurplusReplicaPorts) -> None:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class WideningPolicy:
-    """Implements the `Widening` protocol of `rucket.jobs.reencoding`.
+    """Implements the `Widening` protocol of `rucket.jobs.redundancy.reencoding`.
 
     Args:
         delay_s: how long to wait before re-encoding. Throughout this time, all nodes must be

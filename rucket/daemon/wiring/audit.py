@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.disk.audit_file import AuditFile
-from rucket.jobs.audit_delivery import AuditDelivery
+from rucket.jobs.delivery.audit_delivery import AuditDelivery
 from rucket.net.audit_webhook import AuditWebhook
 from rucket.net.webhook import Webhook, WebhookTarget
 from rucket.observe.audit_metrics import AuditMetrics

@@ -11,8 +11,8 @@ from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
-from rucket.jobs.throttle import Throttle
 from rucket.observe.replication_metrics import ReplicationMetrics
 from rucket.ports.transfer_window import TRANSFERS_MAX
 from rucket.service.bucket_replication.targets import LARGE_SIZE_BYTES_MIN

@@ -49,7 +49,7 @@ from rucket.devices.node_devices import (
     open_node_devices,
 )
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.model.errors import CorruptionError
 from rucket.model.identifiers.commit_ids import rank_of

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.checkpoints import CheckpointJob
-from rucket.jobs.throttle import Pacer
+from rucket.jobs.pacing.throttle import Pacer
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
 from rucket.runtime.system import SystemClock
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.datadir.data_directory import DataDirectory
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.jobs.runner import Job
-    from rucket.jobs.throttle import Throttle
     from rucket.ports.commits import Commits
     from rucket.ports.disk import Disk
 

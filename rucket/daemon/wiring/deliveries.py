@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.jobs.access_logs import AccessLogDelivery
-from rucket.jobs.event_delivery import STREAM as EVENTS
-from rucket.jobs.event_delivery import EventDelivery, end_event_stream_job, event_follower
+from rucket.jobs.delivery.access_logs import AccessLogDelivery
+from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
+from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
 from rucket.model.feature_versions import INDEXED_POSITION_VERSION
 from rucket.observe.job_metrics import AccessLogMetrics
 from rucket.store.access_log_spool import AccessLogSpool

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from rucket.jobs.log_follower import FollowerPorts
+from rucket.jobs.delivery.log_follower import FollowerPorts
 from rucket.observe.job_metrics import EventMetrics
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.observe.replication_metrics import RegionMetrics

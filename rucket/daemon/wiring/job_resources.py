@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from rucket.config.replication import ReplicationTargetSettings
     from rucket.config.settings import Settings
     from rucket.datadir.host import Host
-    from rucket.jobs.event_delivery import EventSink
-    from rucket.jobs.governor import ClientLatencies
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.delivery.event_delivery import EventSink
+    from rucket.jobs.pacing.governor import ClientLatencies
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.ports.audit import AuditSink
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.http_peer import HttpPeer

@@ -29,13 +29,13 @@ from rucket.daemon.wiring.storage_jobs import (
 )
 from rucket.datadir.run_files import missed_deletions_file
 from rucket.devices.node_devices import DeviceWatch
-from rucket.jobs.compaction import close_removed_segments
-from rucket.jobs.garbage import orphans_job
-from rucket.jobs.garbage_age import watch_garbage
-from rucket.jobs.reference_audit import ReferenceAudit
+from rucket.jobs.pacing.throttle import Throttle
+from rucket.jobs.reclaiming.compaction import close_removed_segments
+from rucket.jobs.reclaiming.garbage import orphans_job
+from rucket.jobs.reclaiming.garbage_age import watch_garbage
+from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner
 from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
-from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import GarbageMetrics
 from rucket.ports.tasks import next_poll
@@ -51,9 +51,9 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.daemon.wiring.regions import StreamParts
     from rucket.daemon.wiring.replicas import ReplicaParts
-    from rucket.jobs.governor import Governor
+    from rucket.jobs.pacing.governor import Governor
     from rucket.jobs.runner import Job
-    from rucket.jobs.scrubbing import IndexRepairer
+    from rucket.jobs.scrubbing.scrubber import IndexRepairer
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.ports.replicas import DiskUsage
     from rucket.ports.tasks import Task, Tasks
@@ -168,7 +168,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
     has_history = context.index.read(records_changes)
     if streams or has_history:
-        from rucket.jobs.history import history_job
+        from rucket.jobs.regions.history import history_job
 
         conflict_ms = round(settings.geo.conflict_days * _DAY_MS)
         jobs.append(history_job(expiring.context, guard, conflict_ms))
@@ -197,8 +197,8 @@ def _cluster_jobs(
     from rucket.cluster.blobs.widening import WideningPolicy
     from rucket.cluster.stripe_layout import StripeLayoutCheck
     from rucket.daemon.wiring.replicas import build_missing_replica_counter
-    from rucket.jobs.missed_deletions import MissedDeletions
-    from rucket.jobs.reencoding import ReencodeJob
+    from rucket.jobs.reclaiming.missed_deletions import MissedDeletions
+    from rucket.jobs.redundancy.reencoding import ReencodeJob
 
     cluster, context, resources = settings.cluster, ports.context, ports.resources
     local, rate = ports.devices.blobs, cluster.repair_max_bytes_per_s

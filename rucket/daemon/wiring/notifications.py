@@ -6,9 +6,9 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
-from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.notification_retries import NotificationRetries
+from rucket.jobs.delivery.notification_cleanup import NotificationCleanup, UndefinedSink
+from rucket.jobs.delivery.notification_delivery import Destination, NotificationDelivery
+from rucket.jobs.delivery.notification_retries import NotificationRetries
 from rucket.model.buckets.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
 from rucket.net.notifications.minio_messages import encode_minio_message

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.concurrent_steps import CONCURRENCY_MAX
-from rucket.jobs.governor import POLL_CONCURRENCY, Governor
+from rucket.jobs.pacing.concurrent_steps import CONCURRENCY_MAX
+from rucket.jobs.pacing.governor import POLL_CONCURRENCY, Governor
 
 if TYPE_CHECKING:
     from rucket.cluster.members import Members

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.refetch_space import RefetchSpace
 from rucket.daemon.wiring.checkpoints import data_directory_budget
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.regions.refetch.fetcher import CONCURRENCY, RefetchJob
 from rucket.jobs.regions.refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
 from rucket.jobs.regions.refetch.watch import LossWatch
-from rucket.jobs.throttle import Throttle
 from rucket.observe.refetch_metrics import RefetchMetrics
 from rucket.service.geo.refetch.fetching import VersionFetcher
 from rucket.service.geo.refetch.sources import DataSources

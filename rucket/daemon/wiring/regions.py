@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.wiring.listeners import serve_nodes
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
-from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.outbound_proxy import DIRECT
 from rucket.runtime.guarded_clock import GUARDED_CLOCK

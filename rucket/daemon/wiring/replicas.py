@@ -45,8 +45,8 @@ from rucket.datadir.run_files import (
     repair_work_file,
 )
 from rucket.devices.node_devices import DeviceWatch, open_node_devices
-from rucket.jobs.compaction import PacedCompaction
-from rucket.jobs.repair import CHECKING_BYTES_PER_S, RepairJob
+from rucket.jobs.reclaiming.compaction import PacedCompaction
+from rucket.jobs.redundancy.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.algorithms.health import Health
 from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.model.feature_versions import LINK_VERSION
@@ -79,9 +79,9 @@ if TYPE_CHECKING:
     from rucket.daemon.telemetry.request_tracing import RequestTracing
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.datadir.data_directory import DataDirectory
-    from rucket.jobs.governor import Governor
+    from rucket.jobs.pacing.governor import Governor
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.jobs.runner import Job
-    from rucket.jobs.throttle import Throttle
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
     from rucket.net.cluster.member_identity import MemberIdentity

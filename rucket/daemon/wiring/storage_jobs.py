@@ -16,16 +16,16 @@ from rucket.devices.node_devices import (
     DeviceWatch,
     open_node_devices,
 )
-from rucket.jobs.blob_scrubbing import HeldBlobs
-from rucket.jobs.compaction import PacedCompaction, referenced_blobs
-from rucket.jobs.concurrent_steps import CONCURRENCY_MAX
-from rucket.jobs.garbage import GarbageCollector, garbage_job
-from rucket.jobs.key_rotation import rotation_job
-from rucket.jobs.lifecycle import LifecyclePass
-from rucket.jobs.master_key_watch import MasterKeyWatch
-from rucket.jobs.parallel_compaction import ParallelCompaction
-from rucket.jobs.scrub_findings import FindingKind
-from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.jobs.keys.key_rotation import rotation_job
+from rucket.jobs.keys.master_key_watch import MasterKeyWatch
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
+from rucket.jobs.pacing.concurrent_steps import CONCURRENCY_MAX
+from rucket.jobs.reclaiming.compaction import PacedCompaction, referenced_blobs
+from rucket.jobs.reclaiming.garbage import GarbageCollector, garbage_job
+from rucket.jobs.reclaiming.parallel_compaction import ParallelCompaction
+from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs
+from rucket.jobs.scrubbing.scrub_findings import FindingKind
+from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.feature_versions import SUMMARIES_VERSION
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
@@ -51,10 +51,10 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.daemon.wiring.regions import StreamParts
-    from rucket.jobs.governor import Governor
+    from rucket.jobs.pacing.governor import Governor
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.jobs.runner import Job
-    from rucket.jobs.scrubbing import IndexRepairer
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.scrubbing.scrubber import IndexRepairer
     from rucket.model.names import BlobId
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard

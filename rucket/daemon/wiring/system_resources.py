@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.config.replication import ReplicationTargetSettings
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import CheckableIndex
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.net.region_client import RegionClient
     from rucket.ports.audit import AuditSink
     from rucket.ports.backup_target import BackupTarget

@@ -10,7 +10,8 @@
 Every written object gets a new data key, and every part upload gets a new stream ID. A stream key
 therefore never encrypts two bodies, and a nonce is never reused with a key. The AAD binds each
 chunk to its position, so chunks cannot be reordered, dropped, duplicated or taken from another
-object or part. Rotating the master key only rewraps the data keys (`rucket.jobs.key_rotation`).
+object or part. Rotating the master key only rewraps the data keys
+(`rucket.jobs.keys.key_rotation`).
 
 Sources: NIST SP 800-38D (GCM), RFC 5869 (HKDF), and Hoang, Reyhanitabar, Rogaway and Vizár, "Online
 Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance" (STREAM: counter and last-chunk

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 UNCOMMITTED_S_MAX: Final = 10 * 60.0
 """The interval at which copied blobs are committed, so that they are not mistaken for orphans.
 
-See `rucket.jobs.garbage`.
+See `rucket.jobs.reclaiming.garbage`.
 """
 
 _PIECE_SIZE_BYTES: Final = 1024 * 1024

@@ -38,7 +38,7 @@ _READ_SIZE_BYTES = 1024 * 1024
 
 
 class FileQuarantine:
-    """Implements `Quarantine` from `rucket.jobs.scrubbing`. All calls block.
+    """Implements `Quarantine` from `rucket.jobs.scrubbing.scrubber`. All calls block.
 
     Args:
         directory: The quarantine directory on the same device, created on demand.

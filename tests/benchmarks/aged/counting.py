@@ -17,7 +17,7 @@ from pathlib import Path
 
 from rucket.cli.main import main
 from rucket.disk.os_file import OsFile
-from rucket.jobs import missed_deletions
+from rucket.jobs.reclaiming import missed_deletions
 from rucket.jobs.runner import Runner
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.http_client import Connection

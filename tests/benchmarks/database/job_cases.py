@@ -14,9 +14,9 @@ from rucket.database.reads.remote_reader import RemoteSnapshot
 from rucket.database.reads.split_reader import SplitIndexReader
 from rucket.datadir.host import SYSTEM_HOST
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.history import expire_history
-from rucket.jobs.lifecycle import LifecyclePass
-from rucket.jobs.reference_audit import ReferenceAudit
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
+from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
+from rucket.jobs.regions.history import expire_history
 from rucket.model.buckets.compatibility import COMPATIBILITY, BucketCompatibility
 from rucket.model.buckets.configurations import (
     LIFECYCLE,

@@ -17,8 +17,8 @@ from rucket.cluster.placement import GROUP_COUNT
 from rucket.config.settings import Settings
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.missed_deletions import MissedDeletions
-from rucket.jobs.reencoding import ReencodeJob
+from rucket.jobs.reclaiming.missed_deletions import MissedDeletions
+from rucket.jobs.redundancy.reencoding import ReencodeJob
 from rucket.model.messages.group_messages import (
     BULK_READ_SIZE_BYTES_MAX,
     confirmation_of,

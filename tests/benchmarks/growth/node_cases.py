@@ -11,10 +11,10 @@ from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.wiring.job_ports import JobPorts
 from rucket.daemon.wiring.storage_jobs import build_compactions, build_scrubber
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.garbage import GarbageCollector, remove_orphans
-from rucket.jobs.garbage_age import measure_garbage
-from rucket.jobs.key_rotation import KeyRotation
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.keys.key_rotation import KeyRotation
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
+from rucket.jobs.reclaiming.garbage import GarbageCollector, remove_orphans
+from rucket.jobs.reclaiming.garbage_age import measure_garbage
 from rucket.model.buckets.configurations import (
     LIFECYCLE,
     LifecycleConfiguration,

@@ -16,7 +16,7 @@ from rucket.daemon.membership.version_upgrade import raise_standalone_version
 from rucket.daemon.wiring.build import build_maintenance, build_node
 from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.devices.node_devices import prepare_node_devices
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads

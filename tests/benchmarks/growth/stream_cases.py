@@ -9,16 +9,16 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.access_logs import AccessLogDelivery
-from rucket.jobs.audit_delivery import AuditDelivery
 from rucket.jobs.bucket_replication.follower import Follower, end_unknown_streams
 from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
-from rucket.jobs.event_delivery import STREAM, EventDelivery
-from rucket.jobs.history import expire_history
-from rucket.jobs.log_follower import FollowerPorts, LogFollower
-from rucket.jobs.notification_delivery import Destination, NotificationDelivery
+from rucket.jobs.delivery.access_logs import AccessLogDelivery
+from rucket.jobs.delivery.audit_delivery import AuditDelivery
+from rucket.jobs.delivery.event_delivery import STREAM, EventDelivery
+from rucket.jobs.delivery.log_follower import FollowerPorts, LogFollower
+from rucket.jobs.delivery.notification_delivery import Destination, NotificationDelivery
+from rucket.jobs.regions.history import expire_history
 from rucket.jobs.regions.replication import RegionStream, StreamPorts
 from rucket.model.buckets.configurations import (
     LOGGING,

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from rucket.cluster.blobs import comparison, group_references, replica_repair
-from rucket.jobs import compaction, garbage, history, key_rotation
+from rucket.jobs.keys import key_rotation
+from rucket.jobs.reclaiming import compaction, garbage
+from rucket.jobs.regions import history
 from rucket.ports.jobs import JobName
 from rucket.service.geo.progress import full_sync
 from rucket.state.inspection import blob_users

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus.engine import patch_engine
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT
-from rucket.jobs.event_delivery import STREAM
+from rucket.jobs.delivery.event_delivery import STREAM
 from rucket.model.errors import InvalidRequest, NoSuchNode, OperatingError, RegionNeedsNode
 from rucket.model.records import PlacementChoice
 from rucket.ports.transport import ConnectionLostError

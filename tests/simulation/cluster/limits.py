@@ -17,7 +17,9 @@ from rucket.cluster.consensus import raft_log
 from rucket.cluster.fragments import open_fragments
 from rucket.cluster.log import catch_up, raft_log_storage
 from rucket.daemon.membership import disk_reporter, index_freshness
-from rucket.jobs import compaction, garbage, governor, missed_deletions, reencoding, repair
+from rucket.jobs.pacing import governor
+from rucket.jobs.reclaiming import compaction, garbage, missed_deletions
+from rucket.jobs.redundancy import reencoding, repair
 from rucket.model.algorithms import work_queue
 from rucket.service.s3 import ingest
 from rucket.store.blobs import passes

@@ -29,7 +29,7 @@ from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
 from rucket.daemon.wiring.replicas import total_disk_usage
 from rucket.datadir.run_files import absent_replicas_file, repair_work_file
 from rucket.devices.node_devices import DeviceWatch, NodeDevices
-from rucket.jobs.compaction import close_removed_segments
+from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
 from rucket.observe.repair_metrics import RepairMetrics

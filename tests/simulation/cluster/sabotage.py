@@ -20,7 +20,7 @@ from rucket.cluster.members import Members
 from rucket.cluster.placement import ClusterMap
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.membership import failure_detection
-from rucket.jobs import garbage
+from rucket.jobs.reclaiming import garbage
 from rucket.model.errors import DeviceError
 from rucket.net import remote_commits
 from rucket.service.gc_watermark import StallDetector

@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.jobs import history
 from rucket.jobs.regions import handshakes as region_handshakes
+from rucket.jobs.regions import history
 from rucket.jobs.regions import queue as region_queue
 from rucket.jobs.regions import replication as region_replication
 from rucket.jobs.regions import window as region_window

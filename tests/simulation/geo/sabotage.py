@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rucket.jobs import history
+from rucket.jobs.regions import history
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.replication import RegionStream
 from rucket.model.messages.region_messages import BatchResponse, Result

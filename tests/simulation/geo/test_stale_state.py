@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets import configurations as c
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.service.geo.recovery.old_state import IncompleteStateError

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from types import SimpleNamespace
 
-from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.model.errors import MessageRejectedError
 from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError

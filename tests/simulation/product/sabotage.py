@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.cluster.log import snapshot_install
 from rucket.database.peers import Peers
-from rucket.jobs import key_rotation, lifecycle_holds
-from rucket.jobs.garbage import GarbageCollector
+from rucket.jobs.keys import key_rotation
+from rucket.jobs.lifecycle import lifecycle_holds
+from rucket.jobs.reclaiming.garbage import GarbageCollector
 from rucket.jobs.regions.comparison import RegionComparison
 from rucket.jobs.runner import StepResult
 from rucket.model.messages.region_messages import SentVersion

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.jobs.notification_delivery import NotificationDelivery
+from rucket.jobs.delivery.notification_delivery import NotificationDelivery
 from tests.simulation.product.plan import Feature, Plan
 from tests.simulation.product.run import ProductFailedError, run_seed
 

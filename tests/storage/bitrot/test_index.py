@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.row_scrubbing import scrub_rows
+from rucket.jobs.scrubbing.row_scrubbing import scrub_rows
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
@@ -27,7 +27,7 @@ from tests.unit.fakes import FakeRandom
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rucket.jobs.scrub_findings import Finding
+    from rucket.jobs.scrubbing.scrub_findings import Finding
 
 PAGE_SIZE_BYTES = 4096
 SEEN_BY_STRUCTURE_ONLY = {Table.PARTS, Table.COMPLETED_UPLOADS, Table.OUTCOMES, Table.GARBAGE}

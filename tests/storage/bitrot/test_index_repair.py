@@ -12,7 +12,7 @@ import pytest
 from rucket.daemon.index_repair import IndexRepair, RepairState
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.errors import CorruptionError
 from rucket.ports.cluster import UNREACHABLE, ClusterView, MemberView
 from rucket.ports.index import Table

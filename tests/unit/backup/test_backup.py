@@ -17,7 +17,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import GcLock
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.event_delivery import STREAM
+from rucket.jobs.delivery.event_delivery import STREAM
 from rucket.model.errors import (
     BackupTargetError,
     ConfigurationError,

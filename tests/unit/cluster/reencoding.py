@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.stripe_layout import StripeLayoutCheck
-from rucket.jobs.reencoding import ReencodeJob
+from rucket.jobs.redundancy.reencoding import ReencodeJob
 from tests.unit.collecting import collect_garbage
 from tests.unit.fakes import Node
 
 if TYPE_CHECKING:
-    from rucket.jobs.reencoding import Widening
+    from rucket.jobs.redundancy.reencoding import Widening
     from rucket.model.records import Record
     from rucket.state.outcomes import Outcome
     from tests.unit.cluster.loopback_cluster import Cluster

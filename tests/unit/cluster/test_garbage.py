@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.gc_watermark import cluster_watermark
-from rucket.jobs.garbage import GarbageCollector
+from rucket.jobs.reclaiming.garbage import GarbageCollector
 from rucket.model.records import Content, Extent
 from rucket.runtime.system import SystemClock
 from rucket.state.commands import CreateBucket, DeleteObject, PutObject

@@ -9,7 +9,7 @@ import pytest
 
 from rucket.cluster.gc_watermark import NO_READERS, cluster_watermark, node_watermark
 from rucket.cluster.members import Members
-from rucket.jobs.missed_deletions import DEVICE_RETRY_S, SETTLED_S, MissedDeletions
+from rucket.jobs.reclaiming.missed_deletions import DEVICE_RETRY_S, SETTLED_S, MissedDeletions
 from rucket.model.errors import DeviceUnavailableError, LogPositionLostError
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode

@@ -7,10 +7,10 @@ from collections import Counter
 from dataclasses import replace
 from functools import partial
 
-from rucket.jobs.log_follower import FollowerPorts
-from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
-from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.notification_retries import NotificationRetries
+from rucket.jobs.delivery.log_follower import FollowerPorts
+from rucket.jobs.delivery.notification_cleanup import NotificationCleanup, UndefinedSink
+from rucket.jobs.delivery.notification_delivery import Destination, NotificationDelivery
+from rucket.jobs.delivery.notification_retries import NotificationRetries
 from rucket.model.buckets.notifications import NotificationTarget
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.net.notifications.messages import encode_message

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replica_readers import LocalBlobs
-from rucket.jobs.blob_scrubbing import HeldBlobs
-from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs
+from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent, ObjectMetadata

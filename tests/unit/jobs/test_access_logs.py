@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.jobs.access_logs import AccessLogDelivery
+from rucket.jobs.delivery.access_logs import AccessLogDelivery
 from rucket.model.errors import EncryptionKeyError, OperatingError, SlowDown, StorageFullError
 from rucket.wire.s3.protocol.request_observer import DeletedKey
 from rucket.wire.s3.server_access_log import ServerAccessLog

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from rucket.jobs.compaction import IDLE_INTERVAL_S, PacedCompaction, referenced_blobs
+from rucket.jobs.reclaiming.compaction import IDLE_INTERVAL_S, PacedCompaction, referenced_blobs
 from rucket.model.errors import DeviceError
 from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.event_delivery import STREAM, EventDelivery, event_follower
-from rucket.jobs.log_follower import (
+from rucket.jobs.delivery.event_delivery import STREAM, EventDelivery, event_follower
+from rucket.jobs.delivery.log_follower import (
     UNCOMMITTED_RECORDS_MAX,
     FollowerPorts,
     end_stream,

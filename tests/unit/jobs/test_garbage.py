@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs import garbage
-from rucket.jobs.garbage import GarbageCollector, remove_orphans
+from rucket.jobs.reclaiming import garbage
+from rucket.jobs.reclaiming.garbage import GarbageCollector, remove_orphans
 from rucket.model.errors import DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.hlc import LOGICAL_BITS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
-from rucket.jobs.garbage_age import INTERVAL_S, measure_garbage, watch_garbage
+from rucket.jobs.reclaiming.garbage_age import INTERVAL_S, measure_garbage, watch_garbage
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.state.rows import put_garbage
 from tests.unit.fakes import FakeClock

@@ -7,7 +7,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from rucket.jobs.history import expire_history
+from rucket.jobs.regions.history import expire_history
 from rucket.model.jobs.holds import Holds
 from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone

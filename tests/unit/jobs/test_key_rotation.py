@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 
-from rucket.jobs import key_rotation
-from rucket.jobs.key_rotation import KeyRotation
+from rucket.jobs.keys import key_rotation
+from rucket.jobs.keys.key_rotation import KeyRotation
 from rucket.model.errors import CommitUnknownError
 from rucket.model.objects.encryption import decode_encryption_record
 from rucket.model.records import ObjectMetadata

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.jobs.lifecycle import ACTIONS_IN_FLIGHT_MAX, LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import ACTIONS_IN_FLIGHT_MAX, LifecyclePass
 from rucket.model.buckets.configurations import (
     LIFECYCLE,
     AbortIncompleteMultipartUpload,

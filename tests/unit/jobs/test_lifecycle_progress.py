@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.jobs import lifecycle
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle import lifecycle_job
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets import configurations as c
 from rucket.model.errors import CorruptionError
 from rucket.model.jobs.holds import HeldError, HoldReason
@@ -33,7 +33,7 @@ class Store:
 
     def __init__(self, sites, monkeypatch):
         self.sites, self.listed, self.failing_key, self.error = sites, [], None, None
-        list_versions = lifecycle.list_versions
+        list_versions = lifecycle_job.list_versions
 
         async def list_page(context, query):
             page = await list_versions(context, replace(query, limit=2))
@@ -44,7 +44,7 @@ class Store:
             self.listed += keys
             return page
 
-        monkeypatch.setattr(lifecycle, "list_versions", list_page)
+        monkeypatch.setattr(lifecycle_job, "list_versions", list_page)
 
     async def fill(self, version=7, versioning="", keys=KEYS):
         self.site = await self.sites.add(version=version)

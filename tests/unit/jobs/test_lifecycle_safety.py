@@ -5,9 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.jobs import lifecycle as lifecycle_job
-from rucket.jobs import lifecycle_actions
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle import lifecycle_actions, lifecycle_job
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets import configurations as c
 from rucket.model.buckets import replication
 from rucket.model.errors import (

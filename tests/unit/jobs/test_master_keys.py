@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.jobs import key_rotation
-from rucket.jobs.master_key_watch import MasterKeyWatch
+from rucket.jobs.keys import key_rotation
+from rucket.jobs.keys.master_key_watch import MasterKeyWatch
 from rucket.model.errors import CommitUnknownError, CorruptionError, ServiceUnavailable
 from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.objects.encryption import decode_encryption_record

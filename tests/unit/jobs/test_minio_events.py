@@ -1,6 +1,6 @@
 """The events of a target with MinIO's format."""
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from tests.unit.jobs.lifecycle_observer import RecordedActions
 from tests.unit.jobs.notification_world import CREATED, HOOK, QUEUE, REMOVED, Sink, World, rule
 

@@ -9,8 +9,8 @@ import botocore.session
 import pytest
 from msgspec.structs import replace as replace_struct
 
-from rucket.jobs import notification_cleanup
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.delivery import notification_cleanup
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets.notifications import EVENT_NAMES, NOTIFICATION
 from rucket.model.errors import DeliveryFailedError
 from rucket.model.records import Content

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.garbage import remove_orphans
+from rucket.jobs.reclaiming.garbage import remove_orphans
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.names import BlobId

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.jobs.compaction import IDLE_INTERVAL_S
-from rucket.jobs.parallel_compaction import ParallelCompaction
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.throttle import Throttle
+from rucket.jobs.reclaiming.compaction import IDLE_INTERVAL_S
+from rucket.jobs.reclaiming.parallel_compaction import ParallelCompaction
 from rucket.model.errors import StorageFullError
 from rucket.runtime.system_threads import SystemThreads
 

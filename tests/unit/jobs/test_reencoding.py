@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.reencoding import SCAN_INTERVAL_S_MAX, SCAN_INTERVAL_S_MIN, ReencodeJob
+from rucket.jobs.redundancy.reencoding import SCAN_INTERVAL_S_MAX, SCAN_INTERVAL_S_MIN, ReencodeJob
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.ports.index import Table

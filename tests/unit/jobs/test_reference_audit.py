@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from rucket.jobs.garbage import remove_orphans
-from rucket.jobs.reference_audit import ReferenceAudit
+from rucket.jobs.reclaiming.garbage import remove_orphans
+from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.ports.index import Table

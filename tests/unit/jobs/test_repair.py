@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from rucket.jobs.governor import INTENSITY_MIN, Governor
-from rucket.jobs.repair import RepairJob
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.governor import INTENSITY_MIN, Governor
+from rucket.jobs.pacing.throttle import Throttle
+from rucket.jobs.redundancy.repair import RepairJob
 from rucket.model.algorithms.latency_histogram import BUCKET_COUNT, bucket_of
 from rucket.model.algorithms.work_queue import WorkQueue
 from rucket.model.errors import DeviceError

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.compaction import IDLE_INTERVAL_S, PacedCompaction
-from rucket.jobs.history import history_job
+from rucket.jobs.reclaiming.compaction import IDLE_INTERVAL_S, PacedCompaction
+from rucket.jobs.regions.history import history_job
 from rucket.jobs.runner import (
     CORRUPTION_RETRY_S,
     Job,

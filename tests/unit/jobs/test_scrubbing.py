@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.garbage import ORPHAN_AGE_MS_MIN, remove_orphans
-from rucket.jobs.scrubbing import progress_of
+from rucket.jobs.reclaiming.garbage import ORPHAN_AGE_MS_MIN, remove_orphans
+from rucket.jobs.scrubbing.scrubber import progress_of
 from rucket.model.errors import CorruptionError, CorruptRowError, DeviceError
 from rucket.model.feature_versions import ABANDON_BLOBS_VERSION
 from rucket.model.jobs.scrub_cursor import ScrubCursor, ScrubStage

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replica_readers import LocalBlobs
-from rucket.jobs.blob_scrubbing import HeldBlobs
-from rucket.jobs.scrub_findings import FindingKind
-from rucket.jobs.scrubbing import Scrubber, ScrubPace
+from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs
+from rucket.jobs.scrubbing.scrub_findings import FindingKind
+from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace
 from rucket.store.blobs.blob_ids import is_packed
 from rucket.store.blobs.quarantine import FileQuarantine
 from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld

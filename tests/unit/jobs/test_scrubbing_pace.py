@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.jobs import blob_scrubbing, scrub_pace, scrubbing
-from rucket.jobs.row_scrubbing import OPEN_COST_BYTES
-from rucket.jobs.scrubbing import Scrubber, ScrubPace
+from rucket.jobs.scrubbing import blob_scrubbing, scrub_pace, scrubber
+from rucket.jobs.scrubbing.row_scrubbing import OPEN_COST_BYTES
+from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace
 from tests.unit.jobs.scrub_world import CYCLE_S, ScrubWorld
 
 
@@ -24,7 +24,7 @@ def test_the_automatic_rate_spreads_the_blobs_over_the_cycle(monkeypatch):
 @pytest.mark.parametrize("first_share", [0.0, 0.5])
 def test_parallel_reads_verify_every_byte_and_report_damage(monkeypatch, first_share):
     monkeypatch.setattr(blob_scrubbing, "BYTES_PER_STEP", 100)
-    monkeypatch.delattr(scrubbing, "scrub_blobs")
+    monkeypatch.delattr(scrubber, "scrub_blobs")
     scrub = ScrubWorld(first_share=first_share)
     for number in range(150):
         scrub.put(str(number), bytes(250))
@@ -34,7 +34,7 @@ def test_parallel_reads_verify_every_byte_and_report_damage(monkeypatch, first_s
     scrub.cycle(Scrubber(ports, ScrubPace(CYCLE_S, 1 << 30)))
 
     assert (scrub.watcher.blobs, scrub.watcher.bytes) == (150, 150 * 250)
-    assert scrub.watcher.kinds == [scrubbing.FindingKind.BLOB_MISSING]
+    assert scrub.watcher.kinds == [scrubber.FindingKind.BLOB_MISSING]
 
 
 def _small_objects(count):

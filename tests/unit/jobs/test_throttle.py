@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from rucket.jobs.compaction import PacedCompaction
-from rucket.jobs.throttle import Pacer, Throttle
+from rucket.jobs.pacing.throttle import Pacer, Throttle
+from rucket.jobs.reclaiming.compaction import PacedCompaction
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system_threads import SystemThreads
 from tests.unit.fakes import FakeClock

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from rucket.jobs.audit_delivery import AuditDelivery
+from rucket.jobs.delivery.audit_delivery import AuditDelivery
 from rucket.model.errors import DeliveryFailedError
 from rucket.service.audit.changes import AuditedCommits
 from rucket.service.audit.request_queue import RequestQueue

@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple
 import msgspec
 from typing_extensions import override
 
-from rucket.jobs.blob_scrubbing import verify_blob
+from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.regions.refetch.fetcher import POLL_INTERVAL_S
 from rucket.jobs.runner import Job, StepResult
-from rucket.jobs.throttle import Pacer
+from rucket.jobs.scrubbing.blob_scrubbing import verify_blob
 from rucket.model.errors import EncryptionKeyError
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.model.messages.refetch_messages import CheckRequest
@@ -50,7 +50,7 @@ from rucket.state.versions.object_versions import find_version
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.model.records import Content, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.ports.tasks import Tasks

@@ -10,7 +10,7 @@ import pytest
 from rucket.cluster.blobs.census import stored_fragment_number
 from rucket.cluster.blobs.surplus_removal import SETTLED_S
 from rucket.cluster.placement import Policy
-from rucket.jobs.compaction import PacedCompaction
+from rucket.jobs.reclaiming.compaction import PacedCompaction
 from rucket.model.names import BlobId
 from rucket.ports.jobs import JobName
 from rucket.runtime.system import SystemRandom

@@ -10,8 +10,8 @@ from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.blob_scrubbing import HeldBlobs
-from rucket.jobs.scrubbing import Scrubber, ScrubPace
+from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs
+from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace
 from rucket.model.errors import CorruptionError
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_coded_blob_id

@@ -12,7 +12,7 @@ from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.placement import Policy
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.blob_scrubbing import HeldBlobs, scrub_blobs
+from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs, scrub_blobs
 from rucket.model.errors import NoFreeDiskError, OverloadedError, WriteQuorumError
 from rucket.model.identifiers.slot_ids import blob_of, slot_ids
 from rucket.model.jobs.scrub_cursor import ScrubCursor

@@ -15,7 +15,7 @@ from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.node_devices import open_node_devices
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.model.records import ClusterNode, NodeState
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom

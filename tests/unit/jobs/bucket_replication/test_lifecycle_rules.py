@@ -4,7 +4,7 @@ import dataclasses
 
 import pytest
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets.configurations import (
     LIFECYCLE,
     LifecycleConfiguration,

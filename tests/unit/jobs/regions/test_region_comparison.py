@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from rucket.jobs.history import expire_history
+from rucket.jobs.regions.history import expire_history
 from rucket.model.errors import InvalidRequest
 from rucket.model.messages.comparison_messages import KeyRange, Section
 from rucket.model.records import AccessKey, Content, Extent, User

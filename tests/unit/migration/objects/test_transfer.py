@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from rucket.jobs.throttle import Throttle
+from rucket.jobs.pacing.throttle import Throttle
 from rucket.migration.objects.target import TargetBucket
 from rucket.ports.http_peer import PeerLostError
 from rucket.runtime.system_threads import SystemThreads

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.garbage import ORPHAN_AGE_MS_MIN
+from rucket.jobs.reclaiming.garbage import ORPHAN_AGE_MS_MIN
 from rucket.model.errors import ConditionalRequestConflict, CorruptionError
 from rucket.service.s3.content_moving import move_to_class
 from rucket.state.commands import DeleteObject

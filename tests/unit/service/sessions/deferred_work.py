@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 from rucket.config.declarations import read_declarations
 from rucket.config.settings import Settings
-from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.bucket_replication.held_keys import HeldKeys
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Sender, key_versions
+from rucket.jobs.delivery.access_logs import AccessLogDelivery
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.geo.recovery.old_state import OldStateGuard

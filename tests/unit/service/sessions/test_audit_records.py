@@ -9,7 +9,7 @@ from xml.sax.saxutils import escape
 
 import pytest
 
-from rucket.jobs.audit_delivery import AuditDelivery
+from rucket.jobs.delivery.audit_delivery import AuditDelivery
 from rucket.model.encoding.json_lines import encode_line
 from rucket.policy import bucket_policy, identity_policy
 from rucket.service.audit.changes import AuditedCommits, server_task

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from rucket.jobs.history import history_job
+from rucket.jobs.regions.history import history_job
 from rucket.model.buckets.configurations import (
     POLICY,
     PUBLIC_ACCESS_BLOCK,

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.state.rows import find_bucket, find_object_with_content

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.observe.job_metrics import LifecycleMetrics
 from rucket.service.declarations.applying import apply_declarations

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.objects.imports import RemoveVersion, UpdateVersion
 from rucket.model.records import Retention
 from rucket.ports.index import Table

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from rucket.jobs.log_follower import LogFollower, RecordBatch
+    from rucket.jobs.delivery.log_follower import LogFollower, RecordBatch
     from rucket.state.delivery.notifications import Notification
 
 _KEYS_MAX: Final = 1000

@@ -8,8 +8,9 @@ The position advances only after the destination has acknowledged all items befo
 a leader election can cause redelivery. During an outage, the log retains undelivered records up to
 a size limit. A longer outage loses records, and the loss is logged and counted.
 
-The destinations are the targets in ``[notifications]`` (`rucket.jobs.notification_delivery`) and
-the built-in destination of ``[events]`` (`rucket.jobs.event_delivery`).
+The destinations are the targets in ``[notifications]``
+(`rucket.jobs.delivery.notification_delivery`) and the built-in destination of ``[events]``
+(`rucket.jobs.delivery.event_delivery`).
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 from rucket.model.errors import LogPositionLostError
 
 if TYPE_CHECKING:
-    from rucket.jobs.log_follower import LogFollower, RecordBatch
+    from rucket.jobs.delivery.log_follower import LogFollower, RecordBatch
 
 T = TypeVar("T")
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.governor import Governor
+    from rucket.jobs.pacing.governor import Governor
     from rucket.ports.clock import Clock
     from rucket.ports.threads import Threads
 

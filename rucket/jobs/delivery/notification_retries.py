@@ -1,15 +1,15 @@
 """Sends a target's set-aside events again, in order per key and with a growing delay.
 
 The job has its own connection and thread, so a slow event does not delay the target's other events.
-An event is removed only after its acknowledgement. Until then, `rucket.jobs.notification_delivery`
-queues the later events of the same key behind it.
+An event is removed only after its acknowledgement. Until then,
+`rucket.jobs.delivery.notification_delivery` queues the later events of the same key behind it.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.notification_delivery import ERROR_LENGTH_MAX, FIRST_RETRY_MS
+from rucket.jobs.delivery.notification_delivery import ERROR_LENGTH_MAX, FIRST_RETRY_MS
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeliveryFailedError
 from rucket.model.names import ID_SIZE_BYTES
@@ -21,8 +21,8 @@ from rucket.state.delivery.notifications import notification_of
 from rucket.state.set_aside import next_due_event, totals_of
 
 if TYPE_CHECKING:
-    from rucket.jobs.log_follower import FollowerPorts
-    from rucket.jobs.notification_delivery import Destination
+    from rucket.jobs.delivery.log_follower import FollowerPorts
+    from rucket.jobs.delivery.notification_delivery import Destination
     from rucket.observe.notification_metrics import NotificationMetrics
     from rucket.service.context import ServiceSettings
     from rucket.state.commands import SetAsideEvent

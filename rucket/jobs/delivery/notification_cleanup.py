@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.log_follower import end_stream
+from rucket.jobs.delivery.log_follower import end_stream
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeliveryFailedError
 from rucket.ports.jobs import JobName
@@ -30,7 +30,7 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.jobs.notification_delivery import NotificationDelivery
+    from rucket.jobs.delivery.notification_delivery import NotificationDelivery
     from rucket.ports.notifications import Message
     from rucket.service.context import ServiceContext
 

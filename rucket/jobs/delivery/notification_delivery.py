@@ -8,8 +8,9 @@ A broker can accept part of a batch. A batch therefore never contains two messag
 so that a later event cannot arrive before an earlier event has been acknowledged.
 
 A message that the target does not accept is set aside in the index, along with the later events of
-its key (`rucket.jobs.notification_retries`). This needs evidence that the target is up. Either the
-target has blamed the message, or it has accepted a probe between two failures of the message.
+its key (`rucket.jobs.delivery.notification_retries`). This needs evidence that the target is up.
+Either the target has blamed the message, or it has accepted a probe between two failures of the
+message.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from dataclasses import dataclass
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.delivery import Delivery
-from rucket.jobs.log_follower import LogFollower
-from rucket.jobs.notification_probes import Probes, Unsent
+from rucket.jobs.delivery.delivery_loop import Delivery
+from rucket.jobs.delivery.log_follower import LogFollower
+from rucket.jobs.delivery.notification_probes import Probes, Unsent
 from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError, MessageRejectedError
 from rucket.model.feature_versions import NOTIFICATIONS_VERSION, SET_ASIDE_VERSION
@@ -44,7 +45,7 @@ from rucket.state.set_aside import EVENT, first_event, totals_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.jobs.log_follower import FollowerPorts, RecordBatch
+    from rucket.jobs.delivery.log_follower import FollowerPorts, RecordBatch
     from rucket.model.buckets.notifications import NotificationTarget
     from rucket.observe.notification_metrics import NotificationMetrics
     from rucket.ports.index import Snapshot

@@ -12,8 +12,8 @@ from collections import deque
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.delivery import Delivery
-from rucket.jobs.log_follower import LogFollower, end_stream
+from rucket.jobs.delivery.delivery_loop import Delivery
+from rucket.jobs.delivery.log_follower import LogFollower, end_stream
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.model.feature_versions import EVENT_LOSSES_VERSION
@@ -25,7 +25,7 @@ from rucket.state.delivery.notification_streams import loss_note
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.log_follower import FollowerPorts, RecordBatch
+    from rucket.jobs.delivery.log_follower import FollowerPorts, RecordBatch
     from rucket.observe.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.row_scrubbing import OPEN_COST_BYTES, ROW_COST_BYTES
+from rucket.jobs.scrubbing.row_scrubbing import OPEN_COST_BYTES, ROW_COST_BYTES
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
 from rucket.state.inspection.recount import all_rows
@@ -14,7 +14,7 @@ from rucket.state.rows import STATISTICS
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks

@@ -42,7 +42,7 @@ from rucket.state.rows import applied_position
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-    from rucket.jobs.reference_audit import ReferenceAudit
+    from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
     from rucket.ports.index import Row, Snapshot
     from rucket.service.context import ServiceContext
 

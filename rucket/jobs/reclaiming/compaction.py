@@ -10,8 +10,8 @@ from __future__ import annotations
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, runtime_checkable
 
+from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.runner import Job, paced
-from rucket.jobs.throttle import Pacer
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.ports.index import Table
 from rucket.ports.tasks import next_poll
@@ -20,8 +20,8 @@ from rucket.state.rows import prefix_end
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rucket.jobs.governor import Governor
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.governor import Governor
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.model.jobs.holds import Hold
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader

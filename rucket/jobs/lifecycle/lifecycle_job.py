@@ -1,12 +1,13 @@
 """Applies lifecycle rules: expiration, storage class transitions and aborting incomplete uploads.
 
 A pass lists the versions under the prefixes of each bucket's rules, key by key and newest first.
-The due actions are performed by `rucket.jobs.lifecycle_actions`. A bucket or object that is held or
-fails is reported, and the pass continues. Actions on a version are held while it is waiting to be
-replicated.
+The due actions are performed by `rucket.jobs.lifecycle.lifecycle_actions`. A bucket or object that
+is held or fails is reported, and the pass continues. Actions on a version are held while it is
+waiting to be replicated.
 
-An interrupted pass continues where it was, on any node (`rucket.jobs.lifecycle_progress`). If the
-scan of a bucket fails, the next pass continues that scan first and then covers the earlier keys.
+An interrupted pass continues where it was, on any node
+(`rucket.jobs.lifecycle.lifecycle_progress`). If the scan of a bucket fails, the next pass continues
+that scan first and then covers the earlier keys.
 
 If several actions are due for a version, permanent deletion takes precedence, then the transition
 to the coldest class, then a delete marker. `rucket.service.s3.lifecycle_rules` computes the due
@@ -23,14 +24,14 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.jobs.lifecycle_actions import (
+from rucket.jobs.lifecycle.lifecycle_actions import (
     ACTIONS_IN_FLIGHT_MAX,
     BucketActions,
     DueAbort,
     DueExpiration,
     DueTransition,
 )
-from rucket.jobs.lifecycle_progress import PassProgress, Progress
+from rucket.jobs.lifecycle.lifecycle_progress import PassProgress, Progress
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.buckets.compatibility import compatibility_of
 from rucket.model.buckets.configurations import LIFECYCLE

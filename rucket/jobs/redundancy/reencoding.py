@@ -23,9 +23,9 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
-from rucket.jobs.compaction import referenced_blobs
+from rucket.jobs.pacing.throttle import Pacer
+from rucket.jobs.reclaiming.compaction import referenced_blobs
 from rucket.jobs.runner import Job, paced
-from rucket.jobs.throttle import Pacer
 from rucket.model.errors import (
     CorruptionError,
     DeviceUnavailableError,
@@ -50,8 +50,8 @@ from rucket.state.rows import UPLOAD, key_of_upload_row, parts_range, reference_
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.jobs.governor import Governor
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.governor import Governor
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext

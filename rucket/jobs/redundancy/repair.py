@@ -3,7 +3,7 @@
 ::
 
     nothing is missing           one thread checks blobs at `CHECKING_BYTES_PER_S`
-    every blob has a spare       the governor sets the pace (`rucket.jobs.governor`)
+    every blob has a spare       the governor sets the pace (`rucket.jobs.pacing.governor`)
     a blob has no spare          all threads work, and never yield to clients
 
 An operator can give all repairs that priority. An operator's rate limit replaces the governor. That
@@ -15,18 +15,18 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.compaction import reporting_vanished_devices
-from rucket.jobs.concurrent_steps import advance_concurrently
+from rucket.jobs.pacing.concurrent_steps import advance_concurrently
+from rucket.jobs.pacing.throttle import Pacer
+from rucket.jobs.reclaiming.compaction import reporting_vanished_devices
 from rucket.jobs.runner import Job, StepResult
-from rucket.jobs.throttle import Pacer
 from rucket.model.algorithms.work_queue import BYTES_PER_STEP
 from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.jobs.governor import Governor
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.governor import Governor
+    from rucket.jobs.pacing.throttle import Throttle
     from rucket.model.algorithms.work_queue import WorkQueue
     from rucket.model.jobs.holds import Hold
     from rucket.ports.clock import Clock

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.compaction import IDLE_INTERVAL_S, RETRY_S, reporting_vanished_devices
+from rucket.jobs.reclaiming.compaction import IDLE_INTERVAL_S, RETRY_S, reporting_vanished_devices
 from rucket.jobs.runner import Job, paced
 from rucket.model.errors import OperatingError
 from rucket.ports.jobs import JobName
@@ -17,8 +17,8 @@ from rucket.ports.tasks import for_each_concurrently
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.jobs.compaction import Compaction
-    from rucket.jobs.throttle import Throttle
+    from rucket.jobs.pacing.throttle import Throttle
+    from rucket.jobs.reclaiming.compaction import Compaction
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
 

@@ -6,8 +6,8 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.row_scrubbing import OPEN_COST_BYTES
-from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
+from rucket.jobs.scrubbing.row_scrubbing import OPEN_COST_BYTES
+from rucket.jobs.scrubbing.scrub_findings import Finding, FindingKind, ScrubStepResult
 from rucket.model.algorithms.work_queue import WorkQueue
 from rucket.model.errors import (
     CorruptionError,

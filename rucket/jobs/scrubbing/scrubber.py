@@ -28,7 +28,10 @@ from contextlib import closing, suppress
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.jobs.blob_scrubbing import (
+from rucket.jobs.pacing.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
+from rucket.jobs.pacing.throttle import pause_s
+from rucket.jobs.runner import Job, StepResult
+from rucket.jobs.scrubbing.blob_scrubbing import (
     RANDOM_OFFSET_BYTES,
     ParallelPage,
     ReferencedBlobs,
@@ -37,13 +40,10 @@ from rucket.jobs.blob_scrubbing import (
     scrub_unlisted,
     verify_blob,
 )
-from rucket.jobs.blob_users import find_blob_users
-from rucket.jobs.concurrent_steps import CONCURRENCY_MAX, advance_concurrently
-from rucket.jobs.row_scrubbing import scrub_rows
-from rucket.jobs.runner import Job, StepResult
-from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
-from rucket.jobs.scrub_pace import ScrubPace, ScrubRate
-from rucket.jobs.throttle import pause_s
+from rucket.jobs.scrubbing.blob_users import find_blob_users
+from rucket.jobs.scrubbing.row_scrubbing import scrub_rows
+from rucket.jobs.scrubbing.scrub_findings import Finding, FindingKind, ScrubStepResult
+from rucket.jobs.scrubbing.scrub_pace import ScrubPace, ScrubRate
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
@@ -59,7 +59,7 @@ from rucket.ports.jobs import JobName
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
 
-    from rucket.jobs.blob_scrubbing import BlobsToScrub
+    from rucket.jobs.scrubbing.blob_scrubbing import BlobsToScrub
     from rucket.model.names import BlobId
     from rucket.observe.job_metrics import ScrubMetrics
     from rucket.ports.blobs import BlobSource

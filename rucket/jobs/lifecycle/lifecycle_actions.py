@@ -1,6 +1,6 @@
 """Performs the actions that a lifecycle pass has found to be due.
 
-An action runs only if nothing holds it (`rucket.jobs.lifecycle_holds`), and only if the
+An action runs only if nothing holds it (`rucket.jobs.lifecycle.lifecycle_holds`), and only if the
 rules and the version are still as the pass saw them (`rucket.state.versions.expirations`). That
 check is repeated in the state machine, unless the cluster version is too old for it.
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.jobs.lifecycle_holds import BucketHolds, PlannedAction
+from rucket.jobs.lifecycle.lifecycle_holds import BucketHolds, PlannedAction
 from rucket.model.buckets.compatibility import compatibility_of
 from rucket.model.buckets.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.model.errors import OperatingError, S3Error, StorageFullError

@@ -5,7 +5,7 @@ The job runs on the leader. It first counts any rows that predate the state mach
 command for each data key that is wrapped with a previous master key. No object data is read.
 
 A pass can miss a row that moves behind its cursor, so passes repeat until the counters of the
-previous keys are zero. Only those counters retire a key (`rucket.jobs.master_key_watch`). The
+previous keys are zero. Only those counters retire a key (`rucket.jobs.keys.master_key_watch`). The
 position of a pass is not persisted, because a new pass skips finished rows quickly.
 """
 

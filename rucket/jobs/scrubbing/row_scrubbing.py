@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.scrub_findings import Finding, FindingKind, ScrubStepResult
+from rucket.jobs.scrubbing.scrub_findings import Finding, FindingKind, ScrubStepResult
 from rucket.model.errors import (
     CorruptionError,
     CorruptRowError,

@@ -1,0 +1,1 @@
+"""The jobs that deliver notifications, audit records and access logs."""

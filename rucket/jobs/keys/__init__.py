@@ -1,0 +1,1 @@
+"""The jobs that declare and rotate master keys."""

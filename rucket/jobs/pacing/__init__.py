@@ -1,0 +1,1 @@
+"""Limits the speed and the concurrency of background work."""

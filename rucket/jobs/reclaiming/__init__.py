@@ -1,0 +1,1 @@
+"""The jobs that free disk space."""

@@ -1,0 +1,1 @@
+"""The job that reads all stored data and reports damage."""

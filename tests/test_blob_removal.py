@@ -95,7 +95,7 @@ _WITHOUT_BLOB_FILES = (
     "disk/audit_file.py",
     "disk/copy_on_write.py",
     "net/unix_sockets.py",
-    "observe/metric_directory.py",
+    "observe/metrics/metric_directory.py",
     "store/access_log_spool.py",
     "store/blobs/device_flags.py",
     "store/blobs/device_preparation.py",

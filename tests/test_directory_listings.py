@@ -21,7 +21,7 @@ _ALLOWED = {
     # These apply a layout themselves.
     "disk/temporary_files.py",
     "datadir/ownership.py",
-    "observe/metric_directory.py",
+    "observe/metrics/metric_directory.py",
     # These look for unrelated entries, and never open or delete them.
     "store/empty_directories.py",
     "config/minio.py",

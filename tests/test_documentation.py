@@ -21,7 +21,7 @@ from loadtests.thresholds import read_thresholds
 from loadtests.workload_file import load_workload
 from rucket.cli.main import app
 from rucket.config.sources import _KNOWN_KEYS, load_settings
-from rucket.observe.runbooks import RUNBOOKS
+from rucket.observe.problems.runbooks import RUNBOOKS
 from rucket.wire.admin.api import AdminApi
 from rucket_platform.proxy.rules import read_rules
 from rucket_platform.settings_file.stack_config import read_topology

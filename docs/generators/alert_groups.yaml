@@ -1,5 +1,5 @@
 # The Prometheus group of each alert, and its messages where they differ from the built-in messages,
-# usually to name the region. Conditions, delays and severities come from rucket/observe/problem_rules.py.
+# usually to name the region. Conditions, delays and severities come from rucket/observe/problems/problem_rules.py.
 # Only the alerts about scrape targets are defined here, because no node can evaluate them.
 
 rucket-servers:

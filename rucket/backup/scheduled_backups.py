@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.datadir.host import Host
-    from rucket.observe.job_metrics import BackupMetrics
+    from rucket.observe.metrics.job_metrics import BackupMetrics
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext

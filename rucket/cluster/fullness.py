@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
-from rucket.observe.device_metrics import DeviceState
+from rucket.observe.metrics.device_metrics import DeviceState
 from rucket.store.blobs.node_blobs import replica_space_bytes
 from rucket.store.space_budget import Purpose, SpaceBudget
 

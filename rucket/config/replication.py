@@ -11,7 +11,7 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 from rucket.config.endpoints import read_server_url, tls_for
 from rucket.config.section import Section
 from rucket.net.metadata_addresses import is_metadata_address
-from rucket.observe.replication_metrics import LOCAL
+from rucket.observe.metrics.replication_metrics import LOCAL
 
 if TYPE_CHECKING:
     import ssl

@@ -28,7 +28,7 @@ from rucket.runtime.asyncio_tasks import EssentialTaskFailed
 from rucket.store.index.row_versions import RowVersions
 
 if TYPE_CHECKING:
-    from rucket.observe.metric_memory import MetricMemory
+    from rucket.observe.metrics.metric_memory import MetricMemory
 
 _log = get_logger(__name__)
 

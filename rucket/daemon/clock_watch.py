@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.datadir.run_files import RunFile
 from rucket.model.errors import OperatingError, RegionRejectedError
 from rucket.model.hlc import JUMP_MS_MIN, physical_ms_of
-from rucket.observe.clock_metrics import ClockMetrics
+from rucket.observe.metrics.clock_metrics import ClockMetrics
 from rucket.ports.tasks import next_poll
 from rucket.runtime.guarded_clock import GuardedClock, Verdict
 from rucket.service.s3.ingest import applied_hlc

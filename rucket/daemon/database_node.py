@@ -38,7 +38,7 @@ from rucket.devices.node_devices import open_node_devices
 from rucket.model.feature_versions import DATABASE_VERSION
 from rucket.net.commit_server import CommitServer
 from rucket.net.unix_sockets import UnixSockets
-from rucket.observe.device_metrics import DataDirectoryMetrics
+from rucket.observe.metrics.device_metrics import DataDirectoryMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads

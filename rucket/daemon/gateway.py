@@ -33,7 +33,7 @@ from rucket.devices.node_devices import watch_devices
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
-from rucket.observe.device_metrics import UnresponsiveDeviceMetrics
+from rucket.observe.metrics.device_metrics import UnresponsiveDeviceMetrics
 from rucket.runtime.cpu_demand import CpuDemand
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically

@@ -31,9 +31,9 @@ from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.run_files import JOBS_INTERVAL_S, jobs_file
 from rucket.devices.node_devices import DeviceWatch
 from rucket.jobs.runner import Runner, RunnerPorts
-from rucket.observe.device_metrics import DeviceMetrics
-from rucket.observe.job_metrics import JobMetrics
-from rucket.observe.metrics_server import MetricsServer, serve_metrics
+from rucket.observe.metrics.device_metrics import DeviceMetrics
+from rucket.observe.metrics.endpoint import MetricsServer, serve_metrics
+from rucket.observe.metrics.job_metrics import JobMetrics
 from rucket.ports.jobs import JobName
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_load import CpuLoad

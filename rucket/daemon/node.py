@@ -30,7 +30,7 @@ from rucket.datadir.damaged_metadata import (
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
-from rucket.observe.device_metrics import DataDirectoryMetrics
+from rucket.observe.metrics.device_metrics import DataDirectoryMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemRandom
 from rucket.store.index.sqlite_index import SqliteIndexReader

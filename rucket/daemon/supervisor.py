@@ -35,8 +35,8 @@ from rucket.daemon.shutdown import Shutdown
 from rucket.daemon.subsystems import configured_modules
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
-from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory
-from rucket.observe.metric_memory import MetricMemory
+from rucket.observe.metrics.metric_directory import DIRECTORY, empty_metric_directory
+from rucket.observe.metrics.metric_memory import MetricMemory
 from rucket.runtime.activity import ACTIVITY
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 

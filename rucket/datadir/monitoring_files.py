@@ -14,8 +14,8 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.type_analysis import analyze_types
 from rucket.model.errors import DeviceError
 from rucket.model.records import UNDECODABLE
-from rucket.observe.metric_directory import DIRECTORY
-from rucket.observe.metric_memory import process_metrics
+from rucket.observe.metrics.metric_directory import DIRECTORY
+from rucket.observe.metrics.metric_memory import process_metrics
 from rucket.ports.cluster import NodeReport
 from rucket.ports.monitoring import RANGES, BucketSize, Monitoring, NodeStatus, Sample
 from rucket.store.history.bucket_size_files import BucketSizeFiles

@@ -8,7 +8,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.buckets.quotas import QUOTA
 from rucket.model.objects.imports import IMPORT, is_importing
-from rucket.observe.quota_metrics import QuotaReading
+from rucket.observe.metrics.quota_metrics import QuotaReading
 from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.quotas import usage_of
 from rucket.state.rows import find_statistics

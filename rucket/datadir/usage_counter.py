@@ -5,7 +5,7 @@ from __future__ import annotations
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.records import BucketStatistics
-from rucket.observe.metrics import StoredCounts
+from rucket.observe.metrics.server_metrics import StoredCounts
 from rucket.ports.index import Table
 from rucket.state.rows import STATISTICS, TRANSFERS_ID, bucket_prefix
 from rucket.store.index.sqlite_index import SqliteIndexReader

@@ -24,7 +24,7 @@ from rucket.disk.physical_disks import separate_disk_keys
 from rucket.jobs.reclaiming.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionError
 from rucket.model.jobs.holds import Hold, HoldReason
-from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
+from rucket.observe.metrics.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
 from rucket.ports.tasks import next_poll
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from rucket.config.storage import StorageSettings
     from rucket.model.errors import OperatingError
     from rucket.model.names import BlobId
-    from rucket.observe.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
+    from rucket.observe.metrics.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
     from rucket.ports.disk import Disk
     from rucket.runtime.asyncio_tasks import AsyncioTasks
     from rucket.store.blobs.rescue import BlobsByPrefix

@@ -10,7 +10,7 @@ from rucket.model.errors import OperatingError
 from rucket.ports.jobs import JobName
 
 if TYPE_CHECKING:
-    from rucket.observe.job_metrics import BackupMetrics
+    from rucket.observe.metrics.job_metrics import BackupMetrics
     from rucket.ports.clock import Clock
 
 POLL_INTERVAL_S: Final = 60.0

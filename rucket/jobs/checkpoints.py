@@ -27,7 +27,7 @@ from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
     from rucket.model.jobs.checkpoint_plan import CheckpointPlan
-    from rucket.observe.job_metrics import CheckpointMetrics
+    from rucket.observe.metrics.job_metrics import CheckpointMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader

@@ -29,7 +29,7 @@ from rucket.state.job_controls import JobControls, read_job_controls
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 
-    from rucket.observe.job_metrics import JobMetrics
+    from rucket.observe.metrics.job_metrics import JobMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.cluster import Cluster
     from rucket.ports.index import IndexReader

@@ -32,7 +32,7 @@ from rucket.model.messages.region_messages import (
 from rucket.net.forwarded_call import ForwardedCall
 from rucket.net.http_client import REQUEST_ERRORS
 from rucket.net.link_compression import LinkCompression
-from rucket.observe.traces import TRACE_PARENT
+from rucket.observe.tracing.traces import TRACE_PARENT
 from rucket.ports.regions import ForwardedResponse, PeerRegion
 from rucket.ports.spans import begin_span
 

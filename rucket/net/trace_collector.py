@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeliveryFailedError
 from rucket.net.http_client import REQUEST_ERRORS, HttpClient
-from rucket.observe.otlp import encode_spans, refused_count
+from rucket.observe.tracing.otlp import encode_spans, refused_count
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.observe.traces import FinishedSpan
+    from rucket.observe.tracing.traces import FinishedSpan
     from rucket.ports.spans import Attribute
 
 _TIMEOUT_S: Final = 5.0

@@ -13,7 +13,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket.model.jobs.holds import HoldReason
-from rucket.observe.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
+from rucket.observe.problems.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
 from tests.functional.replication_rules import create_versioned, replicate, replication_rule
 from tests.support.clients import boto_client, client_of
 from tests.support.cluster import NAMES, Cluster

@@ -86,7 +86,7 @@ if TYPE_CHECKING:
     from rucket.cluster.placement import ClusterMap
     from rucket.model.jobs.holds import Hold
     from rucket.model.records import Extent
-    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.observe.metrics.repair_metrics import RepairMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogEntry, LogReader

@@ -21,7 +21,7 @@ from rucket.datadir.machine_disks import RECORD_NAME
 from rucket.disk.os_disk import require_marker
 from rucket.model.errors import OperatingError
 from rucket.observe.log import set_process_name, set_process_scope
-from rucket.observe.metrics_server import serve_metrics
+from rucket.observe.metrics.endpoint import serve_metrics
 
 if TYPE_CHECKING:
     import socket

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.down_nodes import DownNodeTracker
     from rucket.cluster.members import Members
-    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.observe.metrics.repair_metrics import RepairMetrics
     from rucket.ports.cluster import ClusterView, NodeReport
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import DiskUsage

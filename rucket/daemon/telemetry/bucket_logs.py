@@ -10,7 +10,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError
-from rucket.observe.job_metrics import AccessLogMetrics
+from rucket.observe.metrics.job_metrics import AccessLogMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from rucket.daemon.tls_certificate import load_certificate
 from rucket.model.errors import ConfigurationError
 from rucket.net.cluster.member_identity import CERTIFICATE_LIFETIME_DAYS
-from rucket.observe.health_metrics import CERTIFICATE_WARNING_S, CertificateMetrics
+from rucket.observe.metrics.health_metrics import CERTIFICATE_WARNING_S, CertificateMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

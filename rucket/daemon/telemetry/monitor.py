@@ -17,10 +17,10 @@ import msgspec
 from rucket.datadir.monitoring_files import STATUS_INTERVAL_S
 from rucket.datadir.run_files import RunFile
 from rucket.model.errors import OperatingError
-from rucket.observe.device_metrics import DeviceMetrics
-from rucket.observe.problem_watch import MonitorState, ProblemMonitor
-from rucket.observe.readings import Readings
-from rucket.observe.replication_metrics import LOCAL
+from rucket.observe.metrics.device_metrics import DeviceMetrics
+from rucket.observe.metrics.replication_metrics import LOCAL
+from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
+from rucket.observe.problems.readings import Readings
 from rucket.ports.index import Table
 from rucket.ports.monitoring import BucketSize, NodeStatus, Traffic
 from rucket.service.admin.device_administration import UNRESPONSIVE, list_devices

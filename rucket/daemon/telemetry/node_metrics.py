@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.observe.cluster_metrics import QuorumMetrics
-from rucket.observe.database_metrics import DatabaseHealthMetrics
-from rucket.observe.upgrade_metrics import UpgradeMetrics
+from rucket.observe.metrics.cluster_metrics import QuorumMetrics
+from rucket.observe.metrics.database_metrics import DatabaseHealthMetrics
+from rucket.observe.metrics.upgrade_metrics import UpgradeMetrics
 from rucket.ports.tasks import next_poll
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 

@@ -12,9 +12,9 @@ from rucket.daemon.telemetry.access_log import FLUSH_INTERVAL_S, AccessLog
 from rucket.daemon.telemetry.rejected_requests import AuthFailureLog
 from rucket.model.algorithms.latency_histogram import bucket_of
 from rucket.observe.log import process_name
-from rucket.observe.metric_memory import process_metrics
-from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics
-from rucket.observe.readings import INTERNAL_OPERATIONS
+from rucket.observe.metrics.metric_memory import process_metrics
+from rucket.observe.metrics.server_metrics import FOLD_INTERVAL_S, RequestMetrics
+from rucket.observe.problems.readings import INTERNAL_OPERATIONS
 from rucket.ports.tasks import next_poll
 from rucket.runtime.activity import ACTIVITY
 from rucket.wire.s3.protocol.request_observer import RequestObserver

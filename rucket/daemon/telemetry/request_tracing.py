@@ -22,7 +22,7 @@ from typing_extensions import override
 from rucket.daemon.telemetry.request_recorder import QUIET_OPERATIONS
 from rucket.daemon.telemetry.span_export import build_tracer
 from rucket.model.messages.region_messages import FORWARDED_HEADER, FORWARDED_TRACE_HEADER
-from rucket.observe.traces import TRACE_PARENT, RecordedSpan
+from rucket.observe.tracing.traces import TRACE_PARENT, RecordedSpan
 from rucket.ports.asgi import IS_FORWARDED
 from rucket.ports.cluster import Cluster
 from rucket.ports.commits import Commits

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeliveryFailedError
 from rucket.net.trace_collector import CollectorTarget, TraceCollector
-from rucket.observe.metrics import TraceMetrics
-from rucket.observe.traces import BackgroundWork, SpanQueue, Tracer
+from rucket.observe.metrics.server_metrics import TraceMetrics
+from rucket.observe.tracing.traces import BackgroundWork, SpanQueue, Tracer
 from rucket.ports.spans import CURRENT_SPAN
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 

@@ -14,12 +14,12 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
-from rucket.observe.health_metrics import SLOW_DISK_S
+from rucket.observe.metrics.health_metrics import SLOW_DISK_S
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.observe.health_metrics import SpeedMetrics
+    from rucket.observe.metrics.health_metrics import SpeedMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk
     from rucket.ports.tasks import Tasks

@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import OperatingError
-from rucket.observe.tolerance_metrics import ToleranceFigures, ToleranceMetrics
+from rucket.observe.metrics.tolerance_metrics import ToleranceFigures, ToleranceMetrics
 from rucket.ports.tasks import next_poll
 from rucket.service.admin.failure_tolerance import cluster_view, node_statuses, tolerance_bounds
 

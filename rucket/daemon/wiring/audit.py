@@ -8,7 +8,7 @@ from rucket.disk.audit_file import AuditFile
 from rucket.jobs.delivery.audit_delivery import AuditDelivery
 from rucket.net.audit_webhook import AuditWebhook
 from rucket.net.webhook import Webhook, WebhookTarget
-from rucket.observe.audit_metrics import AuditMetrics
+from rucket.observe.metrics.audit_metrics import AuditMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.audit.request_queue import RequestQueue
 

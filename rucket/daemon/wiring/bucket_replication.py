@@ -13,7 +13,7 @@ from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
-from rucket.observe.replication_metrics import ReplicationMetrics
+from rucket.observe.metrics.replication_metrics import ReplicationMetrics
 from rucket.ports.transfer_window import TRANSFERS_MAX
 from rucket.service.bucket_replication.targets import LARGE_SIZE_BYTES_MIN
 from rucket.wire.s3_client.replication_target import PARTS_AT_ONCE, RemoteTarget

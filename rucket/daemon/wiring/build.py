@@ -57,7 +57,7 @@ from rucket.net.cluster.member_identity import derive_key
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.net.unix_sockets import UnixSockets
-from rucket.observe.metrics import WalMetrics
+from rucket.observe.metrics.server_metrics import WalMetrics
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.guarded_clock import GUARDED_CLOCK

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.jobs.checkpoints import CheckpointJob
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.model.errors import OperatingError
-from rucket.observe.job_metrics import CheckpointMetrics
+from rucket.observe.metrics.job_metrics import CheckpointMetrics
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.checkpoints.metadata_space import MetadataSpace

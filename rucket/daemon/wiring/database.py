@@ -15,7 +15,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.records import NodeState
 from rucket.net.cluster.member_identity import derive_key
-from rucket.observe.database_metrics import ConnectionMetrics
+from rucket.observe.metrics.database_metrics import ConnectionMetrics
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.runtime.system import SystemClock
 from rucket.state.rows import cluster_nodes

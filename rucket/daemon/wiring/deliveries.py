@@ -9,7 +9,7 @@ from rucket.jobs.delivery.access_logs import AccessLogDelivery
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
 from rucket.model.feature_versions import INDEXED_POSITION_VERSION
-from rucket.observe.job_metrics import AccessLogMetrics
+from rucket.observe.metrics.job_metrics import AccessLogMetrics
 from rucket.store.access_log_spool import AccessLogSpool
 from rucket.store.log_cursors import LogCursors
 

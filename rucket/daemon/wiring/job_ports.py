@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from rucket.jobs.delivery.log_follower import FollowerPorts
-from rucket.observe.job_metrics import EventMetrics
-from rucket.observe.repair_metrics import RepairMetrics
-from rucket.observe.replication_metrics import RegionMetrics
+from rucket.observe.metrics.job_metrics import EventMetrics
+from rucket.observe.metrics.repair_metrics import RepairMetrics
+from rucket.observe.metrics.replication_metrics import RegionMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -37,7 +37,7 @@ from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner
 from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.model.errors import OperatingError
-from rucket.observe.job_metrics import GarbageMetrics
+from rucket.observe.metrics.job_metrics import GarbageMetrics
 from rucket.ports.tasks import next_poll
 from rucket.service.geo.membership.rejoining import records_changes
 from rucket.service.suspect_blobs import SuspectQueue

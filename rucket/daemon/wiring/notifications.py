@@ -12,7 +12,7 @@ from rucket.jobs.delivery.notification_retries import NotificationRetries
 from rucket.model.buckets.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
 from rucket.net.notifications.minio_messages import encode_minio_message
-from rucket.observe.notification_metrics import NotificationMetrics
+from rucket.observe.metrics.notification_metrics import NotificationMetrics
 from rucket.service.bucket_replication.target_users import EVERYBODY
 
 if TYPE_CHECKING:

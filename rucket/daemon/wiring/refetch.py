@@ -10,7 +10,7 @@ from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.regions.refetch.fetcher import CONCURRENCY, RefetchJob
 from rucket.jobs.regions.refetch.scans import DigestCheck, PresenceCheck, SuspectSearch
 from rucket.jobs.regions.refetch.watch import LossWatch
-from rucket.observe.refetch_metrics import RefetchMetrics
+from rucket.observe.metrics.refetch_metrics import RefetchMetrics
 from rucket.service.geo.refetch.fetching import VersionFetcher
 from rucket.service.geo.refetch.sources import DataSources
 from rucket.store.blobs.device_flags import DeviceFlag

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.restrictions.lane import RestrictionLane
     from rucket.net.http.server import HttpServer
     from rucket.net.region_client import RegionClient
-    from rucket.observe.replication_metrics import RegionMetrics
+    from rucket.observe.metrics.replication_metrics import RegionMetrics
     from rucket.ports.asgi import Application
     from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
@@ -156,7 +156,7 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
     clients = resources.connect_regions()
     if not clients:
         return []
-    from rucket.observe.comparison_metrics import ComparisonMetrics
+    from rucket.observe.metrics.comparison_metrics import ComparisonMetrics
 
     observer, local_region = job_ports.observers.regions(), settings.server.region
     comparison_metrics = ComparisonMetrics()

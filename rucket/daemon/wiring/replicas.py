@@ -55,7 +55,7 @@ from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.net.http_client import IDLE_S_MAX, HttpClient
 from rucket.net.outbound_proxy import DIRECT
-from rucket.observe.repair_metrics import RepairMetrics
+from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
 from rucket.runtime.activity import ACTIVITY

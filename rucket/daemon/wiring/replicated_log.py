@@ -55,7 +55,7 @@ def connect_members(
     """
     from rucket.net.cluster.member_sockets import MemberSockets
     from rucket.net.cluster.refused_connections import Refusal
-    from rucket.observe.cluster_metrics import RefusedConnectionMetrics
+    from rucket.observe.metrics.cluster_metrics import RefusedConnectionMetrics
 
     bind = cluster.bind_address
     return MemberSockets(

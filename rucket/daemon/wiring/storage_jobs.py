@@ -28,14 +28,14 @@ from rucket.jobs.scrubbing.scrub_findings import FindingKind
 from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.feature_versions import SUMMARIES_VERSION
 from rucket.model.jobs.holds import Hold, HoldReason
-from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
-from rucket.observe.job_metrics import (
+from rucket.observe.metrics.device_metrics import DrainMetrics, PackedMetrics
+from rucket.observe.metrics.job_metrics import (
     BackupMetrics,
     LifecycleMetrics,
     RotationMetrics,
     ScrubMetrics,
 )
-from rucket.observe.master_key_metrics import MasterKeyMetrics
+from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
 from rucket.service.suspect_blobs import SuspectQueue
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix

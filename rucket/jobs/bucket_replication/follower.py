@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.held_keys import HeldKeys
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
     from rucket.model.records import BucketInfo
-    from rucket.observe.replication_metrics import TargetMetrics
+    from rucket.observe.metrics.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.tasks import Tasks

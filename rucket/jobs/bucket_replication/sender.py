@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange
     from rucket.model.buckets.replication import DestinationBucket, ReplicationRule
     from rucket.model.records import BucketInfo, ObjectMetadata, StreamPosition
-    from rucket.observe.replication_metrics import TargetMetrics
+    from rucket.observe.metrics.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import ReplicaTarget
     from rucket.service.context import ServiceContext

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import BucketInfo
-    from rucket.observe.job_metrics import AccessLogMetrics
+    from rucket.observe.metrics.job_metrics import AccessLogMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 

@@ -21,7 +21,7 @@ from rucket.service.commits import committed
 from rucket.state.delivery.audit_outbox import acknowledge, pending_audit_records
 
 if TYPE_CHECKING:
-    from rucket.observe.audit_metrics import AuditMetrics
+    from rucket.observe.metrics.audit_metrics import AuditMetrics
     from rucket.ports.audit import AuditSink
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.jobs.delivery.log_follower import FollowerPorts, RecordBatch
-    from rucket.observe.job_metrics import EventMetrics
+    from rucket.observe.metrics.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
     from rucket.state.commands import StreamNote

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.delivery.log_follower import FollowerPorts, RecordBatch
     from rucket.model.buckets.notifications import NotificationTarget
-    from rucket.observe.notification_metrics import NotificationMetrics
+    from rucket.observe.metrics.notification_metrics import NotificationMetrics
     from rucket.ports.index import Snapshot
     from rucket.ports.notifications import Message, MessageSink
     from rucket.ports.tasks import Tasks

@@ -23,7 +23,7 @@ from rucket.state.set_aside import next_due_event, totals_of
 if TYPE_CHECKING:
     from rucket.jobs.delivery.log_follower import FollowerPorts
     from rucket.jobs.delivery.notification_delivery import Destination
-    from rucket.observe.notification_metrics import NotificationMetrics
+    from rucket.observe.metrics.notification_metrics import NotificationMetrics
     from rucket.service.context import ServiceSettings
     from rucket.state.commands import SetAsideEvent
 

@@ -46,7 +46,7 @@ from rucket.state.rows import CONTENT
 if TYPE_CHECKING:
     from rucket.model.jobs.holds import Hold
     from rucket.model.records import Record
-    from rucket.observe.job_metrics import RotationMetrics
+    from rucket.observe.metrics.job_metrics import RotationMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.encryption.key_ring import KeyRing
     from rucket.service.geo.recovery.old_state import OldStateGuard

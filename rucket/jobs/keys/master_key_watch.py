@@ -34,7 +34,7 @@ from rucket.state.keys.master_keys import (
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from rucket.observe.master_key_metrics import MasterKeyMetrics
+    from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
 

@@ -77,7 +77,7 @@ if TYPE_CHECKING:
     from rucket.model.buckets.configurations import LifecycleRule
     from rucket.model.jobs.holds import Hold
     from rucket.model.records import BucketInfo, MultipartUpload, VersionName
-    from rucket.observe.job_metrics import LifecycleMetrics
+    from rucket.observe.metrics.job_metrics import LifecycleMetrics
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext

@@ -18,7 +18,7 @@ from rucket.state.rows import garbage_since_hlc
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.observe.job_metrics import GarbageMetrics
+    from rucket.observe.metrics.job_metrics import GarbageMetrics
     from rucket.service.context import ServiceContext
 
 INTERVAL_S: Final = 5.0

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.pacing.governor import Governor
     from rucket.jobs.pacing.throttle import Throttle
-    from rucket.observe.repair_metrics import RepairMetrics
+    from rucket.observe.metrics.repair_metrics import RepairMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
     from rucket.state.inspection.row_contents import DecodedRow

@@ -52,7 +52,7 @@ from rucket.state.rules.stream_rules import stream_note
 if TYPE_CHECKING:
     from rucket.jobs.regions.comparison_pass import ComparisonPorts
     from rucket.model.messages.comparison_messages import Trigger
-    from rucket.observe.comparison_metrics import ComparisonMetrics
+    from rucket.observe.metrics.comparison_metrics import ComparisonMetrics
     from rucket.state.commands import StreamNote
 
 _POLL_INTERVAL_S: Final = 1.0

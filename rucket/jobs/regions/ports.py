@@ -12,7 +12,7 @@ from rucket.state.commands import NoteStream
 
 if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
-    from rucket.observe.replication_metrics import RegionMetrics
+    from rucket.observe.metrics.replication_metrics import RegionMetrics
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogReader
     from rucket.ports.regions import PeerRegion

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.scrubbing.blob_scrubbing import BlobsToScrub
     from rucket.model.names import BlobId
-    from rucket.observe.job_metrics import ScrubMetrics
+    from rucket.observe.metrics.job_metrics import ScrubMetrics
     from rucket.ports.blobs import BlobSource
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader

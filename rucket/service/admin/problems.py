@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.observe.problem_rules import (
+from rucket.observe.problems.problem_rules import (
     LEADER_MISSING,
     NODE_DOWN,
     NODE_UNREACHABLE,
@@ -13,8 +13,8 @@ from rucket.observe.problem_rules import (
     ROOT_KEYS_DIFFER,
     VOTER_UNREACHABLE,
 )
-from rucket.observe.problem_watch import describe_duration
-from rucket.observe.runbooks import RUNBOOKS
+from rucket.observe.problems.problem_watch import describe_duration
+from rucket.observe.problems.runbooks import RUNBOOKS
 from rucket.ports.monitoring import Problem, Severity
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.model.errors import DeliveryFailedError
 
 if TYPE_CHECKING:
-    from rucket.observe.audit_metrics import AuditMetrics
+    from rucket.observe.metrics.audit_metrics import AuditMetrics
     from rucket.ports.audit import AuditSink
     from rucket.ports.tasks import Tasks
 

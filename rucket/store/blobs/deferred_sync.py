@@ -28,7 +28,7 @@ from rucket.store.sync_strategy import SyncMode, SyncSchedule
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.observe.device_metrics import DeviceUnsyncedMetrics
+    from rucket.observe.metrics.device_metrics import DeviceUnsyncedMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk, File
     from rucket.ports.tasks import Tasks

@@ -45,7 +45,7 @@ from rucket.store.blobs.passes import PassRunner
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from rucket.observe.device_metrics import DeviceDrainMetrics
+    from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
     from rucket.ports.disk import File
     from rucket.store.blobs.blob_ids import PackedOrigin
     from rucket.store.blobs.device_blobs import DeviceBlobs

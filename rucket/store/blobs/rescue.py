@@ -33,7 +33,7 @@ from rucket.store.blobs.passes import BYTES_PER_STEP
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
 
-    from rucket.observe.device_metrics import DeviceDrainMetrics
+    from rucket.observe.metrics.device_metrics import DeviceDrainMetrics
     from rucket.ports.blobs import BlobReader
     from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs

@@ -55,7 +55,7 @@ from rucket.store.wal.serial_executor import SerialExecutor
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
 
-    from rucket.observe.metrics import WalMetrics
+    from rucket.observe.metrics.server_metrics import WalMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk, File
     from rucket.ports.log import ApplyEntries, RefusePayloads

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.observe.device_metrics import DeviceState
+from rucket.observe.metrics.device_metrics import DeviceState
 from rucket.ports.jobs import JobName
 from tests.simulation.cluster.safety import needed_to_read
 from tests.simulation.cluster.situations import Situation

@@ -32,7 +32,7 @@ from rucket.devices.node_devices import DeviceWatch, NodeDevices
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.model.errors import StorageFullError
 from rucket.net.commit_server import CommitServer
-from rucket.observe.repair_metrics import RepairMetrics
+from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.service.upload_memory import TransferMemory
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.retention import CheckpointLogRetention

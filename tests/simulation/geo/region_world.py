@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket.model.identifiers.commit_ids import rank_of
 from rucket.model.messages.region_messages import FORWARDED_HEADER
-from rucket.observe.replication_metrics import RegionMetrics
+from rucket.observe.metrics.replication_metrics import RegionMetrics
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import ConfiguredUser
 from rucket.service.geo.requests.region_commits import RegionCommits

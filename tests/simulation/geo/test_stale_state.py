@@ -4,7 +4,7 @@ import pytest
 
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets import configurations as c
-from rucket.observe.job_metrics import LifecycleMetrics
+from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.geo.recovery.old_state import IncompleteStateError
 from rucket.service.s3.buckets import put_configuration
 from rucket.state.rows import find_bucket

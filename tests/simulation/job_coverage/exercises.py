@@ -11,7 +11,7 @@ from rucket.daemon.wiring.build import build_bucket_logs
 from rucket.datadir.run_files import absent_replicas_file
 from rucket.model.errors import MessageRejectedError
 from rucket.model.records import PlacementChoice
-from rucket.observe.device_metrics import DeviceState
+from rucket.observe.metrics.device_metrics import DeviceState
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.admin.master_keys import is_key_unused

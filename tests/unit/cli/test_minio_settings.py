@@ -12,7 +12,7 @@ from rucket.config.sources import load_settings
 from rucket.daemon.start_checks import check_machine
 from rucket.daemon.wiring.monitoring import build_metric_sources
 from rucket.model.errors import ConfigurationError, DataDirectoryError
-from rucket.observe.redundancy_metrics import RedundancyMetrics
+from rucket.observe.metrics.redundancy_metrics import RedundancyMetrics
 
 _ROOT = {"MINIO_ROOT_USER": "minio", "MINIO_ROOT_PASSWORD": "minio123"}
 _IMAGE_SETTINGS = Path(__file__).parents[3] / "platform" / "image" / "rucket.toml"

@@ -14,7 +14,7 @@ from rucket.model.errors import RegionUnreachableError
 from rucket.model.messages.comparison_messages import CompareReply, CompareRequest
 from rucket.model.messages.region_messages import RegionHandshake, decode_message, encode_message
 from rucket.model.records import Content, StreamPosition
-from rucket.observe.comparison_metrics import ComparisonMetrics
+from rucket.observe.metrics.comparison_metrics import ComparisonMetrics
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison
 from rucket.service.geo.comparison.responder import respond_to_comparison

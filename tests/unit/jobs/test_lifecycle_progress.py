@@ -10,7 +10,7 @@ from rucket.model.buckets import configurations as c
 from rucket.model.errors import CorruptionError
 from rucket.model.jobs.holds import HeldError, HoldReason
 from rucket.model.records import Content
-from rucket.observe.job_metrics import LifecycleMetrics
+from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.state import commands
 from rucket.state.rows import find_object
 from rucket.state.rules.stream_rules import stream_notes

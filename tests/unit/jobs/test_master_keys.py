@@ -15,8 +15,8 @@ from rucket.model.errors import CommitUnknownError, CorruptionError, ServiceUnav
 from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.objects.encryption import decode_encryption_record
 from rucket.model.records import NULL_VERSION, Content, MultipartUpload, NodeState, ObjectMetadata
-from rucket.observe.job_metrics import RotationMetrics
-from rucket.observe.master_key_metrics import MasterKeyMetrics
+from rucket.observe.metrics.job_metrics import RotationMetrics
+from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
 from rucket.ports.index import Table
 from rucket.service.active_key import with_active_key
 from rucket.service.admin.master_keys import is_key_unused, list_master_keys

@@ -15,7 +15,7 @@ from rucket.jobs.regions.history import expire_history
 from rucket.model.buckets import configurations as c
 from rucket.model.jobs.holds import Holds
 from rucket.model.records import StreamPosition
-from rucket.observe.job_metrics import LifecycleMetrics
+from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, confirmed_by_all
 from rucket.service.geo.comparison.reports import (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rucket.net.cluster.refused_connections import Refusal
-from rucket.observe.cluster_metrics import RefusedConnectionMetrics
+from rucket.observe.metrics.cluster_metrics import RefusedConnectionMetrics
 from tests.unit.observe.exposition import register
 
 

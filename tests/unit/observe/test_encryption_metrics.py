@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.observe.job_metrics import RotationMetrics
+from rucket.observe.metrics.job_metrics import RotationMetrics
 from tests.unit.observe.exposition import register
 
 

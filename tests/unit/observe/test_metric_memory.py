@@ -6,7 +6,7 @@ import sys
 _PRELUDE = """
 import os, signal
 from prometheus_client import Counter, Histogram
-from rucket.observe.metric_memory import MetricMemory
+from rucket.observe.metrics.metric_memory import MetricMemory
 
 memory = MetricMemory(["gateway-0", "gateway-1"], 64 * 1024)
 

@@ -3,7 +3,7 @@
 import pytest
 from prometheus_client import CollectorRegistry
 
-from rucket.observe.metrics import (
+from rucket.observe.metrics.server_metrics import (
     REQUEST_DURATIONS_S,
     RequestMetrics,
     StoredCounts,

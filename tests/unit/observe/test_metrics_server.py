@@ -10,8 +10,8 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from rucket.model.errors import OperatingError
-from rucket.observe.metrics import StoredCounts, StoredMetrics
-from rucket.observe.metrics_server import HEAD_SIZE_BYTES_MAX, MetricsServer, serve_metrics
+from rucket.observe.metrics.endpoint import HEAD_SIZE_BYTES_MAX, MetricsServer, serve_metrics
+from rucket.observe.metrics.server_metrics import StoredCounts, StoredMetrics
 
 
 @pytest.fixture

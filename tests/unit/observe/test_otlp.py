@@ -5,8 +5,8 @@ from __future__ import annotations
 from google.protobuf.json_format import Parse
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from rucket.observe.otlp import encode_spans
-from rucket.observe.traces import FinishedSpan, SpanKind
+from rucket.observe.tracing.otlp import encode_spans
+from rucket.observe.tracing.traces import FinishedSpan, SpanKind
 
 
 def test_spans_are_written_as_the_schema_of_otlp_has_them() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.observe.device_metrics import PackedMetrics
+from rucket.observe.metrics.device_metrics import PackedMetrics
 from tests.unit.observe.exposition import expose
 
 

@@ -15,11 +15,11 @@ from docs.generators import alerts
 from docs.generators.metrics_page import metrics
 from rucket.cli.main import app
 from rucket.config.settings import Settings
-from rucket.observe.metric_conditions import ASSUMED_SCRUB_CYCLE_S
-from rucket.observe.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, RULES
-from rucket.observe.problem_watch import MonitorState, ProblemMonitor
-from rucket.observe.readings import Readings
-from rucket.observe.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
+from rucket.observe.problems.metric_conditions import ASSUMED_SCRUB_CYCLE_S
+from rucket.observe.problems.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, RULES
+from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
+from rucket.observe.problems.readings import Readings
+from rucket.observe.problems.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
 
 _FILE = Path(__file__).parents[3] / "platform" / "monitoring" / "alerts.yaml"
 _ALERTS = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.observe.repair_metrics import RepairMetrics
+from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.cluster import NodeWork
 from tests.unit.observe.exposition import expose
 

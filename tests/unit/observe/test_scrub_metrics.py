@@ -1,6 +1,6 @@
 """What the scrubber measures."""
 
-from rucket.observe.job_metrics import ScrubMetrics
+from rucket.observe.metrics.job_metrics import ScrubMetrics
 from tests.unit.observe.exposition import register
 
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from rucket.observe.traces import (
+from rucket.observe.tracing.traces import (
     TEXT_LENGTH_MAX,
     SpanQueue,
     TraceParent,

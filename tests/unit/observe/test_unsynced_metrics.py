@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.observe.device_metrics import UnsyncedMetrics
+from rucket.observe.metrics.device_metrics import UnsyncedMetrics
 from tests.unit.observe.exposition import expose
 
 

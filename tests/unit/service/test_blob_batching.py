@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import DeviceUnavailableError, StorageFullError
-from rucket.observe.traces import SpanQueue, Tracer
+from rucket.observe.tracing.traces import SpanQueue, Tracer
 from rucket.ports.spans import CURRENT_SPAN, begin_span
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.context_tasks import ContextTasks

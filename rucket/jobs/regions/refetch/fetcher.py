@@ -19,7 +19,7 @@ from rucket.state.rows import filter_referenced
 
 if TYPE_CHECKING:
     from rucket.model.jobs.holds import Hold
-    from rucket.observe.refetch_metrics import RefetchMetrics
+    from rucket.observe.metrics.refetch_metrics import RefetchMetrics
     from rucket.service.context import ServiceContext
     from rucket.service.geo.refetch.fetching import VersionFetcher
     from rucket.service.geo.refetch.notes import LostVersion

@@ -16,7 +16,7 @@ from rucket.service.suspect_blobs import SuspectQueue, commit_notes, supports_re
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.observe.refetch_metrics import RefetchMetrics
+    from rucket.observe.metrics.refetch_metrics import RefetchMetrics
     from rucket.service.context import ServiceContext
 
 

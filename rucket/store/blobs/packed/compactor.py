@@ -48,7 +48,7 @@ from rucket.store.space_budget import SpaceBudget
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
 
-    from rucket.observe.device_metrics import DevicePackedMetrics
+    from rucket.observe.metrics.device_metrics import DevicePackedMetrics
     from rucket.ports.clock import Clock
     from rucket.ports.disk import File
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs

@@ -15,7 +15,7 @@ from rucket.daemon.membership import failure_detection
 from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.model.errors import DeviceUnavailableError, InvalidRequest
 from rucket.model.names import ID_SIZE_BYTES
-from rucket.observe.repair_metrics import RepairMetrics
+from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.cluster import ClusterView, MemberView, NodeReport
 from rucket.ports.index import Table
 from rucket.ports.replicas import DiskUsage

@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from rucket.config.settings import Settings
 from rucket.daemon.telemetry.certificates import CertificateWatch, certificate_files
 from rucket.net.certificate_dates import chain_expiry_s, trust_expiry_s
-from rucket.observe.problem_watch import MonitorState, ProblemMonitor
-from rucket.observe.readings import Readings
+from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
+from rucket.observe.problems.readings import Readings
 from tests.unit.fakes import FakeClock
 
 DAY_S = 86_400

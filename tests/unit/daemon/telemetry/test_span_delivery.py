@@ -12,8 +12,8 @@ from rucket.config.tracing import TracingSettings
 from rucket.daemon.telemetry.span_export import SpanExporter
 from rucket.net import trace_collector
 from rucket.net.trace_collector import CollectorTarget
-from rucket.observe.metrics import TraceMetrics
-from rucket.observe.traces import SpanQueue, Tracer
+from rucket.observe.metrics.server_metrics import TraceMetrics
+from rucket.observe.tracing.traces import SpanQueue, Tracer
 from rucket.runtime.system import SystemClock, SystemRandom
 from tests.support.server import free_ports
 from tests.support.trace_collector import TraceCollector

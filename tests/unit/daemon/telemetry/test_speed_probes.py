@@ -10,9 +10,9 @@ import pytest
 from rucket.daemon.telemetry.speed_probes import probe_disk, slow_nodes
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import StorageFullError
-from rucket.observe.health_metrics import SpeedMetrics
-from rucket.observe.problem_watch import MonitorState, ProblemMonitor
-from rucket.observe.readings import Readings
+from rucket.observe.metrics.health_metrics import SpeedMetrics
+from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
+from rucket.observe.problems.readings import Readings
 from tests.unit.fakes import FakeClock
 
 

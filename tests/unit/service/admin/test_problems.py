@@ -1,7 +1,7 @@
 """The combined list of problems omits the advice that cannot be followed."""
 
-from rucket.observe.problem_rules import LEADER_MISSING, VOTER_UNREACHABLE
-from rucket.observe.runbooks import RUNBOOKS
+from rucket.observe.problems.problem_rules import LEADER_MISSING, VOTER_UNREACHABLE
+from rucket.observe.problems.runbooks import RUNBOOKS
 from rucket.ports.monitoring import NodeStatus, Problem, Severity
 from rucket.service.admin.problems import combine_problems
 

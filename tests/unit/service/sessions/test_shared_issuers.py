@@ -2,7 +2,7 @@
 
 import pytest
 
-from rucket.observe.role_metrics import RoleMetrics
+from rucket.observe.metrics.role_metrics import RoleMetrics
 from rucket.policy import shared_issuers
 from rucket.service.identity.open_roles import find_open_roles
 from tests.unit.service.sessions.store import policy

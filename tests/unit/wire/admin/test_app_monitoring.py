@@ -17,7 +17,7 @@ from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.datadir.run_files import repair_work_file
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import DeviceUnavailableError
-from rucket.observe.repair_metrics import RepairMetrics
+from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.devices import DeviceView
 from rucket.ports.monitoring import LATENCY_BOUNDS_S
 from rucket.service.admin import node_queries

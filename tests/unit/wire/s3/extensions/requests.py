@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
-from rucket.observe.job_metrics import LifecycleMetrics
+from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.state.rows import find_bucket, find_object_with_content
 from rucket.wire.app import make_app

@@ -6,7 +6,7 @@ import pytest
 
 from rucket.jobs.lifecycle.lifecycle_job import LifecyclePass
 from rucket.model.buckets.compatibility import BucketCompatibility
-from rucket.observe.job_metrics import LifecycleMetrics
+from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.service.declarations.applying import apply_declarations
 from rucket.service.declarations.plan import Declarations, DeclaredBucket
 from rucket.service.sessions.key_rotation import SessionKeys

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import msgspec
 
-from rucket.observe.readings import Series
+from rucket.observe.problems.readings import Series
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from rucket.observe.readings import Readings
+    from rucket.observe.problems.readings import Readings
 
 UP: Final = 'up{job="rucket"}'
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from rucket.observe.metric_factory import counter, gauge
+from rucket.observe.metrics.metric_factory import counter, gauge
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.hlc import JUMP_MS_MIN
 from rucket.model.jobs.holds import HoldReason
-from rucket.observe.conditions import (
+from rucket.observe.metrics.health_metrics import CERTIFICATE_WARNING_S, SLOW_DISK_S
+from rucket.observe.problems.conditions import (
     above,
     both,
     counted,
@@ -24,8 +25,7 @@ from rucket.observe.conditions import (
     increased_or_appeared,
     is_zero,
 )
-from rucket.observe.health_metrics import CERTIFICATE_WARNING_S, SLOW_DISK_S
-from rucket.observe.metric_conditions import (
+from rucket.observe.problems.metric_conditions import (
     QUORUM_UNREACHABLE,
     VOTERS_UNREACHABLE,
     backup_older_than,
@@ -43,7 +43,7 @@ from rucket.observe.metric_conditions import (
 from rucket.ports.monitoring import Severity
 
 if TYPE_CHECKING:
-    from rucket.observe.conditions import Condition
+    from rucket.observe.problems.conditions import Condition
 
 _MINUTE: Final = 60
 _HOUR: Final = 60 * _MINUTE

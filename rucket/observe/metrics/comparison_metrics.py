@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.observe.metric_factory import counter, gauge
+from rucket.observe.metrics.metric_factory import counter, gauge
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -24,7 +24,7 @@ from prometheus_client.registry import Collector
 from typing_extensions import override
 
 from rucket.model.algorithms.latency_histogram import BUCKET_COUNT
-from rucket.observe.metric_factory import gauge
+from rucket.observe.metrics.metric_factory import gauge
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

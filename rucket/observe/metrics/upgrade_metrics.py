@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.observe.metric_factory import gauge
+from rucket.observe.metrics.metric_factory import gauge
 
 
 class UpgradeMetrics:

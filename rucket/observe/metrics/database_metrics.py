@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from rucket.observe.metric_factory import counter, gauge
+from rucket.observe.metrics.metric_factory import counter, gauge
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -9,7 +9,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.observe.traces import FinishedSpan
+    from rucket.observe.tracing.traces import FinishedSpan
     from rucket.ports.spans import Attribute
 
 _SCOPE: Final = "rucket"

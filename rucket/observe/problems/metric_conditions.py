@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.observe.conditions import UP, Condition, above, combined, promql_duration, where
-from rucket.observe.readings import Series
+from rucket.observe.problems.conditions import (
+    UP,
+    Condition,
+    above,
+    combined,
+    promql_duration,
+    where,
+)
+from rucket.observe.problems.readings import Series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket.observe.conditions import EvaluationContext
+    from rucket.observe.problems.conditions import EvaluationContext
 
 ASSUMED_SCRUB_CYCLE_S: Final = 7 * 86_400
 """Prometheus cannot read ``storage.scrub.cycle_days``, so its rule assumes the default."""

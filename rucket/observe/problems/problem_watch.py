@@ -6,21 +6,21 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.observe.conditions import CounterState, EvaluationContext
-from rucket.observe.problem_rules import (
+from rucket.observe.problems.conditions import CounterState, EvaluationContext
+from rucket.observe.problems.problem_rules import (
     DATABASE_METRIC,
     DATABASE_UNAVAILABLE,
     LEADER_MISSING,
     NODE_NOT_READY,
     RULES,
 )
-from rucket.observe.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
+from rucket.observe.problems.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
 from rucket.ports.monitoring import Problem
 
 if TYPE_CHECKING:
     from collections import deque
 
-    from rucket.observe.readings import Readings, Series
+    from rucket.observe.problems.readings import Readings, Series
 
 PROBLEMS_PER_RULE_MAX: Final = 20
 _EFFECTS_OF_DATABASE_OUTAGE: Final = (LEADER_MISSING, NODE_NOT_READY)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rucket.observe.metric_factory import counter, gauge
+from rucket.observe.metrics.metric_factory import counter, gauge
 
 LOCAL: Final = "local"
 """The target label for the local server."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.observe.metric_factory import counter, gauge
+from rucket.observe.metrics.metric_factory import counter, gauge
 from rucket.ports.cluster import NodeReport
 
 if TYPE_CHECKING:

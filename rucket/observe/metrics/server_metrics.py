@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from rucket.observe.metric_factory import counter, gauge, histogram
+from rucket.observe.metrics.metric_factory import counter, gauge, histogram
 from rucket.ports.monitoring import LATENCY_BOUNDS_S
 
 if TYPE_CHECKING:

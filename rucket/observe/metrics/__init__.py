@@ -1,0 +1,1 @@
+"""The Prometheus metrics of each subsystem, and the code that stores and serves them."""

@@ -1,0 +1,1 @@
+"""Detects problems from a node's metrics, and explains what to do about them."""

@@ -1,0 +1,1 @@
+"""Records and encodes the traces of requests."""

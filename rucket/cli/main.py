@@ -21,24 +21,24 @@ from typing import Annotated, Any, Final
 import typer
 
 from rucket.cli.command_group import CommandGroup
-from rucket.cli.terminal_text import escaping_output
+from rucket.cli.output.terminal_text import escaping_output
 from rucket.model.errors import ConfigurationError, RucketError
 
 _COMMANDS: Final = {
     "serve": "rucket.cli.serve",
     "server": "rucket.cli.server",
-    "login": "rucket.cli.login",
+    "login": "rucket.cli.login.commands",
     "admin": "rucket.cli.admin.commands",
-    "cluster": "rucket.cli.cluster",
-    "database": "rucket.cli.database",
-    "geo": "rucket.cli.geo",
-    "verify": "rucket.cli.verify",
+    "cluster": "rucket.cli.cluster.commands",
+    "database": "rucket.cli.offline.database",
+    "geo": "rucket.cli.geo.commands",
+    "verify": "rucket.cli.offline.verify",
     "inspect": "rucket.cli.inspection.commands",
-    "backup": "rucket.cli.backup",
-    "restore": "rucket.cli.restore",
-    "import": "rucket.cli.import_settings",
-    "rebuild-index": "rucket.cli.rebuild_index",
-    "repair": "rucket.cli.repair",
+    "backup": "rucket.cli.backups.backup",
+    "restore": "rucket.cli.backups.restore",
+    "import": "rucket.cli.imports.commands",
+    "rebuild-index": "rucket.cli.offline.rebuild_index",
+    "repair": "rucket.cli.offline.repair",
     "version": "rucket.cli.version",
 }
 """Maps each subcommand to the module that defines its ``app``.

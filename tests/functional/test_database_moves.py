@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 from botocore.exceptions import ClientError
 
-from rucket.cli.database import offline_tasks
+from rucket.cli.offline.database import offline_tasks
 from rucket.config.sources import load_settings
 from rucket.daemon.wiring.database import connect, owner_of
 from rucket.database.postgres.statements import TABLES

@@ -16,7 +16,7 @@ import pytest
 from botocore.utils import get_environ_proxies
 
 from rucket.cli.admin import client as client_module
-from rucket.cli.import_connections import SourceEndpoint
+from rucket.cli.imports.connections import SourceEndpoint
 from rucket.net.client_tls import create_client_context
 from rucket.net.http_client import HttpClient
 from rucket.net.outbound_proxy import parse_proxy_variables, select_proxy

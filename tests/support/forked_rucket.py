@@ -39,7 +39,15 @@ PR_SET_CHILD_SUBREAPER = 36
 PR_GET_CHILD_SUBREAPER = 37
 ORDER_SIZE_BYTES_MAX = 1 << 18
 POLL_INTERVAL_S = 0.01
-MODULES = ("serve", "admin", "cluster", "geo", "verify", "backup", "restore")
+MODULES = (
+    "serve",
+    "admin",
+    "cluster.commands",
+    "geo.commands",
+    "offline.verify",
+    "backups.backup",
+    "backups.restore",
+)
 
 
 def run_rucket(

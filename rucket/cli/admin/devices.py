@@ -19,7 +19,7 @@ from rucket.cli.admin.options import (
     print_table,
 )
 from rucket.cli.command_group import command_group
-from rucket.cli.terminal_text import one_line
+from rucket.cli.output.terminal_text import one_line
 from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:

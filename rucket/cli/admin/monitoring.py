@@ -19,8 +19,8 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
-from rucket.cli.terminal_text import one_line
-from rucket.cli.tolerance_text import tolerance_fields
+from rucket.cli.output.terminal_text import one_line
+from rucket.cli.output.tolerance_text import tolerance_fields
 
 _GIB: Final = 1024**3
 _MIB: Final = 1024**2

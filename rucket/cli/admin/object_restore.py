@@ -18,7 +18,7 @@ from rucket.cli.admin.options import (
     print_json,
 )
 from rucket.cli.admin.prefix_steps import BucketPrefixArgument, numbers_of, prefix_steps
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.output.progress_bars import ProgressBars
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 from rucket.wire.http.timestamps import format_exact_iso8601

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 import typer
 
 from rucket.cli.admin.target import DEFAULT_ENDPOINT, open_admin_client
-from rucket.cli.terminal_text import one_line
+from rucket.cli.output.terminal_text import one_line
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
 

@@ -10,8 +10,8 @@ import typer
 
 from rucket.cli.admin.options import Format, print_json, print_table
 from rucket.cli.inspection.values import printable, time_of, to_json_line
+from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import DataDirOption
-from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.datadir.metadata_mode import require_embedded_mode
 from rucket.disk.os_disk import OsDisk

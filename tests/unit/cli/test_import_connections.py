@@ -10,8 +10,8 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from rucket.cli import import_connections
-from rucket.cli.import_connections import SourceEndpoint
+from rucket.cli.imports import connections
+from rucket.cli.imports.connections import SourceEndpoint
 from rucket.migration.objects import renewal
 from rucket.migration.objects.connection import CredentialsError, OutageError, RejectedError
 from rucket.model.errors import ConfigurationError, OperatingError
@@ -178,7 +178,7 @@ async def test_an_unknown_profile_never_falls_back_to_another_key(connect):
 
 
 async def test_only_listings_get_the_long_timeout(aws, connect, monkeypatch):
-    monkeypatch.setattr(import_connections, "_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(connections, "_TIMEOUT_S", 0.05)
     source, aws.delay_s = connect(), 0.2
     assert (await source.call("GET", "bucket", _LISTING)).status == 200
 

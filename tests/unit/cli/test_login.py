@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from rucket.cli import login
-from rucket.cli.login_cache import LoginCache, LoginOptions, SavedLogin, TemporaryCredentials
-from rucket.cli.login_flow import LoginFlow
+from rucket.cli.login import commands
+from rucket.cli.login.cache import LoginCache, LoginOptions, SavedLogin, TemporaryCredentials
+from rucket.cli.login.flow import LoginFlow
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.issuer_client import IssuerClient
 from rucket.ports.issuers import IssuerError
@@ -51,7 +51,7 @@ def sign_in(pauses: list[float]) -> str:
 
 
 def run(*arguments: str) -> str:
-    return CliRunner().invoke(login.app, arguments, catch_exceptions=False).stdout
+    return CliRunner().invoke(commands.app, arguments, catch_exceptions=False).stdout
 
 
 def save(expires_ms: int) -> LoginCache:

@@ -9,11 +9,12 @@ from types import SimpleNamespace
 import pytest
 import typer
 
-from rucket.cli import main, restore
+from rucket.cli import main
 from rucket.cli.admin import devices
 from rucket.cli.admin.options import Format, print_fields, print_json, print_table
+from rucket.cli.backups import restore
 from rucket.cli.inspection import index
-from rucket.cli.terminal_text import escaping_output, unescaped
+from rucket.cli.output.terminal_text import escaping_output, unescaped
 from rucket.model.errors import OperatingError
 from rucket.observe.log import _render_pretty
 from rucket_platform.command_line import run_command

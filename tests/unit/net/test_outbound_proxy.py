@@ -11,8 +11,8 @@ import pytest
 from pydantic import ValidationError
 
 import rucket
-from rucket.cli.login_cache import LoginOptions
-from rucket.cli.login_flow import LoginFlow
+from rucket.cli.login.cache import LoginOptions
+from rucket.cli.login.flow import LoginFlow
 from rucket.config.endpoints import tls_for
 from rucket.config.outbound import OutboundSettings
 from rucket.net import http_client

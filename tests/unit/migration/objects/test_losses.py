@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from rucket.cli.import_output import print_reports
+from rucket.cli.imports.output import print_reports
 from rucket.migration.objects.report import Options
 from rucket.migration.objects.target import TargetBucket
 from tests.unit.migration.objects.stores import error, xml

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from rucket.cli.database import offline_tasks
+from rucket.cli.offline.database import offline_tasks
 from rucket.database.binding import write_binding
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk

@@ -11,8 +11,8 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from rucket.cli.login_cache import LoginOptions
-from rucket.cli.login_flow import LoginFlow
+from rucket.cli.login.cache import LoginOptions
+from rucket.cli.login.flow import LoginFlow
 from rucket.config.oidc import IssuerSettings
 from rucket.net.authorization_codes import AuthorizationCodeClient
 from rucket.net.issuer_client import IssuerClient

@@ -12,11 +12,11 @@ import typer
 
 from rucket.backup.restore import is_backup, verify_backup
 from rucket.cli.admin.options import Format
-from rucket.cli.cluster_backups import has_cluster_backups
-from rucket.cli.cluster_backups import verify as verify_cluster_backups
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.backups.cluster_backups import has_cluster_backups
+from rucket.cli.backups.cluster_backups import verify as verify_cluster_backups
+from rucket.cli.output.progress_bars import ProgressBars
+from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import SettingsFileOption
-from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.daemon.wiring.database import connect
 from rucket.datadir.metadata_mode import uses_database

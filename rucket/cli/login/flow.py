@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.request import getproxies
 
-from rucket.cli.login_cache import TemporaryCredentials
+from rucket.cli.login.cache import TemporaryCredentials
 from rucket.config.endpoints import read_secret_file
 from rucket.model.encoding.oauth import challenge_parameters, client_credentials
 from rucket.model.errors import ConfigurationError, OperatingError
@@ -31,7 +31,7 @@ from rucket.ports.issuers import IssuerError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.cli.login_cache import LoginOptions
+    from rucket.cli.login.cache import LoginOptions
     from rucket.ports.clock import Clock
 
 _TIMEOUT_S: Final = 30.0

@@ -19,7 +19,7 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
-from rucket.cli.import_connections import (
+from rucket.cli.imports.connections import (
     DEFAULT_REGION,
     ListingTimeoutOption,
     RequesterPaysOption,
@@ -32,7 +32,7 @@ from rucket.cli.import_connections import (
     SourceUrlArgument,
     with_rucket,
 )
-from rucket.cli.import_output import ImportProgress, print_reports
+from rucket.cli.imports.output import ImportProgress, print_reports
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.migration.objects.connection import (
     LISTING_TIMEOUT_S,

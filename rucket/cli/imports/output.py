@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 from typing_extensions import override
 
-from rucket.cli.terminal_text import unescaped
+from rucket.cli.output.terminal_text import unescaped
 from rucket.console.formatting import format_bytes
 from rucket.migration.objects.losses import ACCEPT_LOSSES
 from rucket.migration.objects.report import Observer

@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import typer
 
-from rucket.cli import cluster_layout, cluster_safety
 from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
 from rucket.cli.admin.options import (
     Column,
@@ -22,9 +21,10 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
+from rucket.cli.cluster import cluster_layout, cluster_safety
 from rucket.cli.command_group import command_group
+from rucket.cli.output.tolerance_text import print_tolerance
 from rucket.cli.server_options import ConfirmedOption
-from rucket.cli.tolerance_text import print_tolerance
 from rucket.console.formatting import format_bytes, format_duration
 from rucket.model.errors import ConfigurationError
 from rucket.recovery.leave_cluster import keep_only_blobs, leave_cluster

@@ -20,7 +20,7 @@ from rucket.cli.admin.options import (
     without_none,
 )
 from rucket.cli.command_group import command_group
-from rucket.cli.geo_comparison import (
+from rucket.cli.geo.comparison import (
     PREFIX,
     RESOLVE_EPILOG,
     VERIFY_EPILOG,
@@ -28,8 +28,8 @@ from rucket.cli.geo_comparison import (
     resolve,
     verify,
 )
+from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import ConfirmedOption
-from rucket.cli.terminal_text import one_line
 
 app = command_group(
     "geo",

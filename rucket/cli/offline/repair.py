@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 import typer
 
-from rucket.cli import repair_log
 from rucket.cli.command_group import command_group
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.offline import repair_log
+from rucket.cli.output.progress_bars import ProgressBars
 from rucket.cli.server_options import ConfirmedOption, DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging

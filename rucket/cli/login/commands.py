@@ -11,8 +11,8 @@ from typing import Annotated, Final
 import msgspec
 import typer
 
-from rucket.cli.login_cache import LoginCache, LoginOptions, SavedLogin, TemporaryCredentials
-from rucket.cli.login_flow import LoginFlow
+from rucket.cli.login.cache import LoginCache, LoginOptions, SavedLogin, TemporaryCredentials
+from rucket.cli.login.flow import LoginFlow
 from rucket.config.endpoints import read_server_url
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.issuer_client import is_secure_url

@@ -18,7 +18,7 @@ from rucket.cli.admin.options import (
     format_timestamp,
     print_json,
 )
-from rucket.cli.import_connections import (
+from rucket.cli.imports.connections import (
     DEFAULT_REGION,
     ListingTimeoutOption,
     RequesterPaysOption,
@@ -31,8 +31,8 @@ from rucket.cli.import_connections import (
     SourceUrlArgument,
     with_rucket,
 )
-from rucket.cli.import_objects import parse_buckets
-from rucket.cli.import_output import ImportProgress, printable
+from rucket.cli.imports.objects import parse_buckets
+from rucket.cli.imports.output import ImportProgress, printable
 from rucket.console.formatting import format_bytes
 from rucket.migration.objects.comparison import (
     MAY_BE_DELETED,

@@ -18,9 +18,14 @@ from rucket.cli.admin.options import (
     print_json,
 )
 from rucket.cli.command_group import command_group
-from rucket.cli.import_comparison import COMPARE_EPILOG, COPY_EPILOG, compare_objects, copy_versions
-from rucket.cli.import_objects import EPILOG, abandon_import, import_objects, import_status
-from rucket.cli.import_output import printable
+from rucket.cli.imports.comparison import (
+    COMPARE_EPILOG,
+    COPY_EPILOG,
+    compare_objects,
+    copy_versions,
+)
+from rucket.cli.imports.objects import EPILOG, abandon_import, import_objects, import_status
+from rucket.cli.imports.output import printable
 from rucket.migration.archives import read_exports
 from rucket.migration.report import Item, Report, Status
 from rucket.model.errors import OperatingError

@@ -15,7 +15,7 @@ from rucket.backup.cluster_backup import (
     restore_cluster,
     verify_cluster_backup,
 )
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.output.progress_bars import ProgressBars
 from rucket.config.backup import S3_SCHEME, check_backup_location
 from rucket.config.minio import settings_of_urls
 from rucket.config.sources import load_settings

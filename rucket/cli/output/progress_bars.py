@@ -8,7 +8,7 @@ from typing import Self
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextColumn
 
-from rucket.cli.terminal_text import unescaped
+from rucket.cli.output.terminal_text import unescaped
 
 
 class ProgressBars:

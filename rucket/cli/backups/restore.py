@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from rucket.backup.restore import restore as restore_backup
-from rucket.cli.cluster_backups import has_cluster_backups, load_server_settings
-from rucket.cli.cluster_backups import restore as restore_cluster_backup
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.backups.cluster_backups import has_cluster_backups, load_server_settings
+from rucket.cli.backups.cluster_backups import restore as restore_cluster_backup
+from rucket.cli.output.progress_bars import ProgressBars
+from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import SettingsFileOption
-from rucket.cli.terminal_text import one_line
 from rucket.config.sources import load_settings
 from rucket.daemon.machine.running_node import with_running_node
 from rucket.observe.log import configure_logging

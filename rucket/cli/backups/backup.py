@@ -9,10 +9,14 @@ import typer
 
 from rucket.backup.node_backup import back_up
 from rucket.backup.restore import is_backup
-from rucket.cli.cluster_backups import create_backup, has_cluster_backups, load_server_settings
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.backups.cluster_backups import (
+    create_backup,
+    has_cluster_backups,
+    load_server_settings,
+)
+from rucket.cli.output.progress_bars import ProgressBars
+from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
-from rucket.cli.terminal_text import one_line
 from rucket.daemon.machine.running_node import with_running_node
 from rucket.model.errors import ConfigurationError
 from rucket.observe.log import configure_logging

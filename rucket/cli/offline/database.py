@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import typer
 
 from rucket.cli.command_group import command_group
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.output.progress_bars import ProgressBars
 from rucket.cli.server_options import ConfirmedOption, DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.daemon.wiring.database import connect, owner_of

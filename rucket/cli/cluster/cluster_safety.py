@@ -17,7 +17,7 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
-from rucket.cli.tolerance_text import print_tolerance
+from rucket.cli.output.tolerance_text import print_tolerance
 
 OK_TO_STOP_EPILOG: Final = """\b
   rucket cluster ok-to-stop node-2

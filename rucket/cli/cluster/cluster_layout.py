@@ -18,7 +18,7 @@ from rucket.cli.admin.options import (
     exit_if_json,
     print_table,
 )
-from rucket.cli.tolerance_text import describe_margin
+from rucket.cli.output.tolerance_text import describe_margin
 from rucket.console.formatting import format_bytes
 
 EPILOG: Final = """\b

@@ -19,8 +19,8 @@ from rucket.cli.admin.options import (
     print_json,
     print_table,
 )
+from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import ConfirmedOption
-from rucket.cli.terminal_text import one_line
 from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock
 
@@ -177,7 +177,7 @@ def _parse_rate(limit: str | None) -> int:
 
 
 def _compare(client: AdminClient, route: str, body: dict[str, Any], timeout_s: int | None) -> Any:
-    from rucket.cli.progress_bars import ProgressBars  # noqa: PLC0415 -- slow to import
+    from rucket.cli.output.progress_bars import ProgressBars  # noqa: PLC0415 -- slow to import
 
     query = client.request("POST", route, body=body, prefix=PREFIX)
     clock, progress = SystemClock(), None

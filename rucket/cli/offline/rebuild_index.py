@@ -7,7 +7,7 @@ from typing import Annotated, Final
 
 import typer
 
-from rucket.cli.progress_bars import ProgressBars
+from rucket.cli.output.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging

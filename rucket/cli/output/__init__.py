@@ -1,0 +1,1 @@
+"""The text and the progress bars that several commands print."""

@@ -94,7 +94,7 @@ _WITHOUT_BLOB_FILES = (
     "datadir/run_files.py",
     "disk/audit_file.py",
     "disk/copy_on_write.py",
-    "net/unix_sockets.py",
+    "net/sockets/unix_sockets.py",
     "observe/metrics/metric_directory.py",
     "store/access_log_spool.py",
     "store/blobs/device_flags.py",

@@ -29,8 +29,8 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.net.http_client import HttpClient
-from rucket.net.http_peer import PooledPeer
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.http_peer import PooledPeer
 from rucket.ports.index import Table
 from rucket.ports.transfer_window import TransferWindow
 from rucket.recovery.report import Area, VerifyReport

@@ -35,7 +35,7 @@ from rucket.model.encoding.bind_address import (
     ports_collide,
 )
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
-from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.clients.metadata_addresses import is_metadata_address
 
 NODE_COUNT_MIN: Final = 3
 """The minimum cluster size. A smaller cluster cannot tolerate the loss of a node."""

@@ -11,8 +11,8 @@ from pydantic import Field, SecretStr, field_validator, model_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, tls_for
 from rucket.config.section import Section
+from rucket.net.clients.metadata_addresses import is_metadata_address
 from rucket.net.cluster.ec2_members import Ec2Query, Sign
-from rucket.net.metadata_addresses import is_metadata_address
 from rucket.runtime.system import SystemClock
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers

@@ -7,7 +7,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from rucket.config.text_files import read_text
 from rucket.model.errors import ConfigurationError
-from rucket.net.client_tls import create_client_context
+from rucket.net.clients.client_tls import create_client_context
 
 if TYPE_CHECKING:
     import ssl

@@ -13,8 +13,8 @@ from rucket.config.endpoints import read_secret_file, read_server_url, read_url
 from rucket.config.section import Section
 from rucket.model.buckets.notifications import NotificationTarget
 from rucket.model.errors import ConfigurationError
-from rucket.net.client_tls import create_client_context
-from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.clients.client_tls import create_client_context
+from rucket.net.clients.metadata_addresses import is_metadata_address
 
 if TYPE_CHECKING:
     import ssl

@@ -10,7 +10,7 @@ from pydantic import Field, field_validator, model_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, read_url, tls_for
 from rucket.config.section import Section
-from rucket.net.issuer_client import HttpKeySource, IssuerClient, is_secure_url
+from rucket.net.services.issuer_client import HttpKeySource, IssuerClient, is_secure_url
 from rucket.ports.issuers import Issuer
 
 _GROUP_NAME: Final = re.compile(r"[\w+=,.@-]{1,128}", re.ASCII)

@@ -13,7 +13,7 @@ from pydantic import field_validator, model_validator
 from rucket.config.endpoints import read_secret_file, read_server_url
 from rucket.config.section import Section
 from rucket.model.errors import ConfigurationError
-from rucket.net.outbound_proxy import DIRECT, Proxy, set_default_proxies
+from rucket.net.clients.outbound_proxy import DIRECT, Proxy, set_default_proxies
 
 _DOMAIN: Final = re.compile(r"(\*?\.)?[\w-][\w.-]*", re.ASCII)
 _URL_ADVICE: Final = (

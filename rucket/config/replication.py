@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 
 from rucket.config.endpoints import read_server_url, tls_for
 from rucket.config.section import Section
-from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.clients.metadata_addresses import is_metadata_address
 from rucket.observe.metrics.replication_metrics import LOCAL
 
 if TYPE_CHECKING:

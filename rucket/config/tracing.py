@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field, SecretStr, field_validator
 
 from rucket.config.endpoints import read_server_url
 from rucket.config.section import Section
-from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.clients.metadata_addresses import is_metadata_address
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.context_tasks import ContextTasks
 

@@ -11,7 +11,7 @@ from pydantic import Field, SecretStr, field_validator, model_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, tls_for
 from rucket.config.section import Section
-from rucket.net.vault_transit import VaultTarget, VaultTransit
+from rucket.net.services.vault_transit import VaultTarget, VaultTransit
 
 _URL_ADVICE: Final = (
     "expected a URL such as https://vault.example.com:8200, without a user name or query. Plain "

@@ -17,8 +17,8 @@ from rucket.console.app import Console, find_sections
 from rucket.console.options import ConsoleOptions, SingleSignOn
 from rucket.daemon import gateway
 from rucket.daemon.version import VERSION
-from rucket.net.authorization_codes import AuthorizationCodeClient
-from rucket.net.issuer_client import IssuerClient
+from rucket.net.services.authorization_codes import AuthorizationCodeClient
+from rucket.net.services.issuer_client import IssuerClient
 from rucket.service.identity.users import account_id_of
 from rucket.service.upload_memory import MemoryCharge
 

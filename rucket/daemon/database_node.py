@@ -36,8 +36,8 @@ from rucket.datadir.damaged_metadata import (
 from rucket.datadir.format_upgrade import FormatUpgrader
 from rucket.devices.node_devices import open_node_devices
 from rucket.model.feature_versions import DATABASE_VERSION
-from rucket.net.commit_server import CommitServer
-from rucket.net.unix_sockets import UnixSockets
+from rucket.net.commits.commit_server import CommitServer
+from rucket.net.sockets.unix_sockets import UnixSockets
 from rucket.observe.metrics.device_metrics import DataDirectoryMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.daemon.child import StopSignal
-    from rucket.net.region_client import RegionClient
+    from rucket.net.regions.region_client import RegionClient
     from rucket.service.context import ServiceContext
 
 _PENDING, _DEFERRED, _APPLIED = range(3)

@@ -15,8 +15,8 @@ from rucket.config.notifications import (
     WebhookTargetSettings,
 )
 from rucket.model.errors import ConfigurationError
+from rucket.net.notifications.webhook import Webhook, WebhookTarget
 from rucket.net.notifications.webhook_sink import WebhookSink
-from rucket.net.webhook import Webhook, WebhookTarget
 
 if TYPE_CHECKING:
     from rucket.config.notifications import NotificationSettings

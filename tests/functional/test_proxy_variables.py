@@ -17,9 +17,9 @@ from botocore.utils import get_environ_proxies
 
 from rucket.cli.admin import client as client_module
 from rucket.cli.imports.connections import SourceEndpoint
-from rucket.net.client_tls import create_client_context
-from rucket.net.http_client import HttpClient
-from rucket.net.outbound_proxy import parse_proxy_variables, select_proxy
+from rucket.net.clients.client_tls import create_client_context
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.outbound_proxy import parse_proxy_variables, select_proxy
 from rucket.runtime.system import SystemClock
 from rucket.wire.sigv4.signer import SigningCredentials
 from rucket_platform.clients.admin import AdminClient

@@ -19,9 +19,9 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
 from rucket.model.objects.encryption import decode_encryption_record, encode_encryption_record
 from rucket.model.records import AccessKey
-from rucket.net import commit_protocol
 from rucket.net.cluster.member_handshake import decode_member_hello, encode_member_hello
-from rucket.net.framed_connection import FramedConnection
+from rucket.net.commits import commit_protocol
+from rucket.net.sockets.framed_connection import FramedConnection
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import KeyRing, MasterKey, new_data_key

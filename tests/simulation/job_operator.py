@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError
 from rucket.model.names import ID_SIZE_BYTES
-from rucket.net.remote_commits import RemoteCommits
+from rucket.net.commits.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
 from rucket.state.job_controls import pause_job, start_job
 from tests.simulation.world import NODE_ENDPOINT

@@ -34,8 +34,8 @@ from rucket.devices.node_devices import (
 )
 from rucket.jobs.delivery.event_delivery import STREAM
 from rucket.model.errors import CorruptionError, DeviceError
-from rucket.net.commit_server import CommitServer
-from rucket.net.remote_commits import RemoteCommits
+from rucket.net.commits.commit_server import CommitServer
+from rucket.net.commits.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
 from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits

@@ -26,8 +26,8 @@ from urllib.request import (
 from typing_extensions import override
 
 from rucket.model.errors import ConfigurationError, OperatingError
-from rucket.net.client_tls import create_client_context
-from rucket.net.outbound_proxy import USER_AGENT, parse_proxy_variables, select_proxy
+from rucket.net.clients.client_tls import create_client_context
+from rucket.net.clients.outbound_proxy import USER_AGENT, parse_proxy_variables, select_proxy
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 

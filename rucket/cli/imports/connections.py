@@ -19,10 +19,10 @@ from rucket.migration.aws_credentials import AwsCredentials, checked_credentials
 from rucket.migration.objects.connection import RejectedError, S3Connection
 from rucket.migration.objects.renewal import Renewal
 from rucket.model.errors import ConfigurationError, OperatingError
-from rucket.net.client_tls import create_client_context
+from rucket.net.clients.client_tls import create_client_context
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.outbound_proxy import parse_proxy_variables
 from rucket.net.http.stream_client import StreamClient
-from rucket.net.http_client import HttpClient
-from rucket.net.outbound_proxy import parse_proxy_variables
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
 

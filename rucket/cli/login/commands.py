@@ -15,7 +15,7 @@ from rucket.cli.login.cache import LoginCache, LoginOptions, SavedLogin, Tempora
 from rucket.cli.login.flow import LoginFlow
 from rucket.config.endpoints import read_server_url
 from rucket.model.errors import ConfigurationError, OperatingError
-from rucket.net.issuer_client import is_secure_url
+from rucket.net.services.issuer_client import is_secure_url
 from rucket.ports.issuers import IssuerError
 from rucket.runtime.system import SystemClock
 

@@ -23,9 +23,9 @@ from rucket.config.endpoints import read_secret_file
 from rucket.model.encoding.oauth import challenge_parameters, client_credentials
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.model.identifiers.session_names import session_name_of
-from rucket.net.client_tls import create_client_context
-from rucket.net.issuer_client import IssuerClient, json_object
-from rucket.net.outbound_proxy import parse_proxy_variables
+from rucket.net.clients.client_tls import create_client_context
+from rucket.net.clients.outbound_proxy import parse_proxy_variables
+from rucket.net.services.issuer_client import IssuerClient, json_object
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:

@@ -32,7 +32,7 @@ from rucket.wire.s3.protocol.request_observer import RequestObserver
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.model.records import Record
-    from rucket.net.remote_commits import RemoteCommits
+    from rucket.net.commits.remote_commits import RemoteCommits
     from rucket.ports.asgi import Application, Message, Receive, Scope, Send
     from rucket.ports.cluster import ClusterView
     from rucket.service.context import ServiceContext

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeliveryFailedError
-from rucket.net.trace_collector import CollectorTarget, TraceCollector
+from rucket.net.services.trace_collector import CollectorTarget, TraceCollector
 from rucket.observe.metrics.server_metrics import TraceMetrics
 from rucket.observe.tracing.traces import BackgroundWork, SpanQueue, Tracer
 from rucket.ports.spans import CURRENT_SPAN

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from rucket.disk.audit_file import AuditFile
 from rucket.jobs.delivery.audit_delivery import AuditDelivery
-from rucket.net.audit_webhook import AuditWebhook
-from rucket.net.webhook import Webhook, WebhookTarget
+from rucket.net.notifications.audit_webhook import AuditWebhook
+from rucket.net.notifications.webhook import Webhook, WebhookTarget
 from rucket.observe.metrics.audit_metrics import AuditMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.audit.request_queue import RequestQueue

@@ -54,9 +54,9 @@ from rucket.model.buckets.compatibility import BucketCompatibility
 from rucket.model.errors import CorruptionError
 from rucket.model.identifiers.commit_ids import rank_of
 from rucket.net.cluster.member_identity import derive_key
-from rucket.net.commit_server import CommitServer
-from rucket.net.remote_commits import RemoteCommits
-from rucket.net.unix_sockets import UnixSockets
+from rucket.net.commits.commit_server import CommitServer
+from rucket.net.commits.remote_commits import RemoteCommits
+from rucket.net.sockets.unix_sockets import UnixSockets
 from rucket.observe.metrics.server_metrics import WalMetrics
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -112,7 +112,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.replicas import ClusterParts
     from rucket.datadir.data_directory import DataDirectory
-    from rucket.net.region_client import RegionClient
+    from rucket.net.regions.region_client import RegionClient
     from rucket.ports.blobs import Blobs
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader, OffloadingReader

@@ -14,8 +14,8 @@ from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
+from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
-from rucket.net.outbound_proxy import DIRECT
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.jobs.regions.replication import RegionStream, StreamPorts
     from rucket.jobs.regions.restrictions.lane import RestrictionLane
     from rucket.net.http.server import HttpServer
-    from rucket.net.region_client import RegionClient
+    from rucket.net.regions.region_client import RegionClient
     from rucket.observe.metrics.replication_metrics import RegionMetrics
     from rucket.ports.asgi import Application
     from rucket.ports.regions import PeerRegion
@@ -68,8 +68,8 @@ def connect_regions(settings: Settings) -> dict[str, RegionClient]:
     """Creates a client for each peer region, keyed by region name."""
     if not settings.geo.is_enabled:
         return {}
-    from rucket.net.paced_client import PacedHttpClient
-    from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
+    from rucket.net.clients.paced_client import PacedHttpClient
+    from rucket.net.regions.region_client import CONNECT_TIMEOUT_S, RegionClient
 
     tls = region_identity(settings).client
     clock = SystemClock()

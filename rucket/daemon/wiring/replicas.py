@@ -50,11 +50,11 @@ from rucket.jobs.redundancy.repair import CHECKING_BYTES_PER_S, RepairJob
 from rucket.model.algorithms.health import Health
 from rucket.model.encoding.bind_address import parse_bind_address
 from rucket.model.feature_versions import LINK_VERSION
+from rucket.net.clients.http_client import IDLE_S_MAX, HttpClient
+from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
-from rucket.net.http_client import IDLE_S_MAX, HttpClient
-from rucket.net.outbound_proxy import DIRECT
 from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage

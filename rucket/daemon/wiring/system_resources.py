@@ -16,10 +16,10 @@ from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.datadir.gc_lock import GcLock
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
-from rucket.net.http_client import HttpClient
-from rucket.net.http_peer import PooledPeer
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.http_peer import PooledPeer
 from rucket.net.notifications.reopening_sink import ReopeningSink
-from rucket.net.webhook import Webhook, WebhookTarget
+from rucket.net.notifications.webhook import Webhook, WebhookTarget
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import CheckableIndex
     from rucket.jobs.pacing.throttle import Throttle
-    from rucket.net.region_client import RegionClient
+    from rucket.net.regions.region_client import RegionClient
     from rucket.ports.audit import AuditSink
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.log import LogReader

@@ -24,7 +24,7 @@ from rucket.database.postgres.connection import (
 )
 from rucket.database.postgres.session import prepare_session
 from rucket.model.errors import ConfigurationError
-from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.clients.metadata_addresses import is_metadata_address
 from rucket.ports.database import DatabaseUnavailableError
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from typing_extensions import override
 from rucket.model.messages.bulk_handshake import READY, SECRET_SIZE_BYTES, BulkOffer
 from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.bulk_records import create_record_layer
-from rucket.net.duplex_protocol import limit_send_delay
+from rucket.net.sockets.duplex_protocol import limit_send_delay
 from rucket.ports.duplex import Duplex
 
 if TYPE_CHECKING:

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from concurrent.futures import Future
 
+    from rucket.net.clients.http_client import HttpClient
     from rucket.net.cluster.link_dialer import LinkLoop, MainLoop
-    from rucket.net.http_client import HttpClient
     from rucket.ports.duplex import BulkHandler, DuplexHandler
 
 _RESPONSE_SIZE_BYTES_MAX: Final = 8192

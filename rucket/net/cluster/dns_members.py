@@ -20,7 +20,7 @@ import dns.exception
 import dns.resolver
 from typing_extensions import override
 
-from rucket.net.metadata_addresses import is_metadata_address, is_valid_node_address
+from rucket.net.clients.metadata_addresses import is_metadata_address, is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 
 if TYPE_CHECKING:

@@ -16,8 +16,8 @@ from xml.parsers import expat
 
 from typing_extensions import override
 
-from rucket.net.http_client import REQUEST_ERRORS, HttpClient
-from rucket.net.metadata_addresses import is_valid_node_address
+from rucket.net.clients.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.clients.metadata_addresses import is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from rucket.net.metadata_addresses import is_valid_node_address
+from rucket.net.clients.metadata_addresses import is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 
 if TYPE_CHECKING:

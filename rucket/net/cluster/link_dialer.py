@@ -18,9 +18,9 @@ from typing_extensions import override
 
 from rucket.model.errors import DeviceError
 from rucket.model.messages.link_messages import LINK_PATH, PROTOCOL
-from rucket.net.client_transports import open_transport
-from rucket.net.duplex_protocol import DuplexProtocol
 from rucket.net.elastic_threads import ElasticThreads
+from rucket.net.sockets.client_transports import open_transport
+from rucket.net.sockets.duplex_protocol import DuplexProtocol
 from rucket.ports.duplex import Dialer
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from concurrent.futures import Future
 
-    from rucket.net.http_client import HttpClient
+    from rucket.net.clients.http_client import HttpClient
     from rucket.ports.duplex import DuplexHandler
 
 _RESPONSE_SIZE_BYTES_MAX: Final = 8192

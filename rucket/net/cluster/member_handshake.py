@@ -23,7 +23,7 @@ from rucket.ports.transport import ConnectionLostError
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 
 if TYPE_CHECKING:
-    from rucket.net.framed_connection import FramedConnection
+    from rucket.net.sockets.framed_connection import FramedConnection
 
 MEMBER_PROTOCOL_FORMAT_VERSION: Final = 1
 MEMBER_FEATURE_LEVEL: Final = NEWEST_CLUSTER_VERSION

@@ -1,8 +1,8 @@
 """Implements the `MemberTransport` port with TLS over TCP.
 
 Certificates authenticate both nodes (`rucket.net.cluster.member_identity`), and the nodes then
-exchange hellos (`rucket.net.cluster.member_handshake`). `rucket.net.framed_connection` defines the
-message framing.
+exchange hellos (`rucket.net.cluster.member_handshake`). `rucket.net.sockets.framed_connection`
+defines the message framing.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
 
-from rucket.net.acceptor import ACCEPT_BATCH_SIZE, Acceptor, detach_for_transport, peek_first_bytes
 from rucket.net.cluster.member_handshake import (
     MEMBER_FEATURE_LEVEL,
     UnknownHelloError,
@@ -29,7 +28,13 @@ from rucket.net.cluster.refused_connections import (
     RefusedConnections,
     explain_certificate_error,
 )
-from rucket.net.framed_connection import FramedConnection, FramingFault
+from rucket.net.sockets.acceptor import (
+    ACCEPT_BATCH_SIZE,
+    Acceptor,
+    detach_for_transport,
+    peek_first_bytes,
+)
+from rucket.net.sockets.framed_connection import FramedConnection, FramingFault
 from rucket.ports.member_transport import MemberTransport
 from rucket.ports.transport import Connection, ConnectionLostError, Listener
 

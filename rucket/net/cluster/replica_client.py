@@ -61,13 +61,13 @@ from rucket.model.messages.replica_messages import (
     decode_sizes,
 )
 from rucket.model.records import UNDECODABLE
+from rucket.net.clients.http_client import IDLE_S_MAX, REQUEST_ERRORS
 from rucket.net.cluster.bulk_dialer import BulkDialer
 from rucket.net.cluster.link_client import PeerLink
 from rucket.net.cluster.link_dialer import MainLoop, TlsDialer
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.refused_connections import explain_certificate_error
 from rucket.net.elastic_threads import ElasticThreads
-from rucket.net.http_client import IDLE_S_MAX, REQUEST_ERRORS
 from rucket.ports.cluster import NodeReport, NodeWork
 from rucket.ports.jobs import JobStatus
 from rucket.ports.log import LogEntry
@@ -88,7 +88,7 @@ if TYPE_CHECKING:
 
     from rucket.model.messages.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
-    from rucket.net.http_client import Connection, HttpClient, HttpResponse
+    from rucket.net.clients.http_client import Connection, HttpClient, HttpResponse
     from rucket.ports.blob_streams import StoredBytes
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer

@@ -14,10 +14,10 @@ from contextlib import nullcontext
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.net.acceptor import Acceptor, detach_for_transport, peek_first_bytes
 from rucket.net.http.connection import LINGER_S, Connection
 from rucket.net.http.proxied_client import read_proxy_header
 from rucket.net.http.request_head import MalformedRequestError
+from rucket.net.sockets.acceptor import Acceptor, detach_for_transport, peek_first_bytes
 
 if TYPE_CHECKING:
     import socket

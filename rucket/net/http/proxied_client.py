@@ -13,7 +13,6 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from rucket.model.encoding.client_address import is_within
-from rucket.net.acceptor import peek_first_bytes
 from rucket.net.http.proxy_header import (
     NO_HEADER,
     SIZE_BYTES_MAX,
@@ -21,6 +20,7 @@ from rucket.net.http.proxy_header import (
     parse_proxy_header,
 )
 from rucket.net.http.request_head import MalformedRequestError
+from rucket.net.sockets.acceptor import peek_first_bytes
 
 if TYPE_CHECKING:
     import socket

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Final, cast
 import httptools
 from typing_extensions import override
 
-from rucket.net.client_transports import open_transport
+from rucket.net.sockets.client_transports import open_transport
 from rucket.ports.http_peer import PeerLostError
 from rucket.ports.http_streams import SilentPeerError, UntrustedPeerError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from rucket.net.http_client import HttpClient
+    from rucket.net.clients.http_client import HttpClient
     from rucket.ports.http_peer import PeerRequest
     from rucket.ports.tasks import Promise, Tasks
 

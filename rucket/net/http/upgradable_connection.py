@@ -10,9 +10,9 @@ from typing_extensions import override
 
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
 from rucket.net.cluster.member_identity import peer_name
-from rucket.net.duplex_protocol import DuplexProtocol
 from rucket.net.http.connection import Connection
 from rucket.net.http.server import HttpServer
+from rucket.net.sockets.duplex_protocol import DuplexProtocol
 from rucket.ports.asgi import PEER_NAME, ClientGoneError
 from rucket.ports.duplex import UPGRADE, UPGRADE_TO_BULK
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.clients.metadata_addresses import is_metadata_address
 
 
 def resolve_broker(host: str, port: int) -> list[str]:

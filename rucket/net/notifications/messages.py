@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.net.s3_notification import event_record
+from rucket.net.notifications.s3_notification import event_record
 from rucket.ports.notifications import Message
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.net.webhook import Webhook
+    from rucket.net.notifications.webhook import Webhook
     from rucket.ports.notifications import Message
 
 

@@ -1,9 +1,9 @@
 """The HTTP service that receives changes from other regions.
 
-`rucket.model.messages.region_messages` defines the messages, `rucket.net.region_client` is the
-client, and `rucket.service.geo` applies the changes. Every caller has already authenticated with a
-certificate issued for this deployment, which names the caller's region. `RegionsApp` admits that
-region (`rucket.service.geo.receiving.admission`) before it reads a body or runs a route, so no
+`rucket.model.messages.region_messages` defines the messages, `rucket.net.regions.region_client` is
+the client, and `rucket.service.geo` applies the changes. Every caller has already authenticated
+with a certificate issued for this deployment, which names the caller's region. `RegionsApp` admits
+that region (`rucket.service.geo.receiving.admission`) before it reads a body or runs a route, so no
 route checks the sender itself.
 """
 

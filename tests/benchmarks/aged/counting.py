@@ -19,9 +19,9 @@ from rucket.cli.main import main
 from rucket.disk.os_file import OsFile
 from rucket.jobs.reclaiming import missed_deletions
 from rucket.jobs.runner import Runner
+from rucket.net.clients.http_client import Connection
 from rucket.net.cluster.link_client import PeerLink
-from rucket.net.http_client import Connection
-from rucket.net.remote_commits import RemoteCommits
+from rucket.net.commits.remote_commits import RemoteCommits
 from rucket.runtime.system_threads import SystemThreads
 from rucket.runtime.worker_threads import WorkerThreads
 from rucket.store.index.sqlite_rows import SqliteRows

@@ -31,7 +31,7 @@ from rucket.datadir.run_files import absent_replicas_file, repair_work_file
 from rucket.devices.node_devices import DeviceWatch, NodeDevices
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.model.errors import StorageFullError
-from rucket.net.commit_server import CommitServer
+from rucket.net.commits.commit_server import CommitServer
 from rucket.observe.metrics.repair_metrics import RepairMetrics
 from rucket.service.upload_memory import TransferMemory
 from rucket.state.rows import applied_position

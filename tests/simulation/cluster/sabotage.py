@@ -22,7 +22,7 @@ from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.membership import failure_detection
 from rucket.jobs.reclaiming import garbage
 from rucket.model.errors import DeviceError
-from rucket.net import remote_commits
+from rucket.net.commits import remote_commits
 from rucket.service.gc_watermark import StallDetector
 from rucket.service.s3 import objects
 from rucket.state.commands import PutObject

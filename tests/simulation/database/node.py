@@ -19,7 +19,7 @@ from rucket.database.reads.remote_reader import RemoteIndexReader
 from rucket.database.reads.split_reader import SplitIndexReader
 from rucket.database.store import DatabaseStore
 from rucket.database.trimming import LogTrimmer
-from rucket.net.commit_server import CommitServer
+from rucket.net.commits.commit_server import CommitServer
 from rucket.ports.database import DatabaseUnavailableError
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from tests.simulation.cluster.node import Node

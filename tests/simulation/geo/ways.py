@@ -1,5 +1,5 @@
-"""The ways between simulated regions, in place of `rucket.net.region_client`: the same requests
-reach the real application of the other region, if they do.
+"""The ways between simulated regions, in place of `rucket.net.regions.region_client`: the same
+requests reach the real application of the other region, if they do.
 
 ::
 

@@ -11,7 +11,7 @@ from rucket.cli.login import commands
 from rucket.cli.login.cache import LoginCache, LoginOptions, SavedLogin, TemporaryCredentials
 from rucket.cli.login.flow import LoginFlow
 from rucket.model.errors import ConfigurationError, OperatingError
-from rucket.net.issuer_client import IssuerClient
+from rucket.net.services.issuer_client import IssuerClient
 from rucket.ports.issuers import IssuerError
 from tests.unit.fakes import FakeClock
 

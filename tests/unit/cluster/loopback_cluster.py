@@ -15,10 +15,10 @@ from rucket.cluster.members import Members
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import ClusterNode, NodeState
+from rucket.net.clients.http_client import HttpClient
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.upgradable_connection import UpgradableServer
-from rucket.net.http_client import HttpClient
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 
-from rucket.net.acceptor import Acceptor
+from rucket.net.sockets.acceptor import Acceptor
 
 
 async def test_a_socket_that_was_shut_down_is_no_longer_polled():

@@ -11,7 +11,7 @@ import pytest
 import uvloop
 
 import rucket
-from rucket.net.client_transports import open_transport
+from rucket.net.sockets.client_transports import open_transport
 
 
 @pytest.mark.parametrize("create_loop", [uvloop.new_event_loop, asyncio.SelectorEventLoop])

@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from rucket.model.errors import UnknownFormatError
-from rucket.net.commit_protocol import FEATURE_LEVEL, PROTOCOL_FORMAT_VERSION, check_hello
+from rucket.net.commits.commit_protocol import FEATURE_LEVEL, PROTOCOL_FORMAT_VERSION, check_hello
 
 
 @pytest.mark.parametrize(("version_change", "level_change"), [(-1, 0), (1, 0), (0, -1), (0, 1)])

@@ -22,10 +22,16 @@ from rucket.model.errors import (
     OverloadedError,
     StorageFullError,
 )
-from rucket.net.commit_protocol import RequestKind, ResponseKind, decode, encode, encode_hello
-from rucket.net.commit_server import CommitServer
-from rucket.net.remote_commits import RemoteCommits
-from rucket.net.unix_sockets import UnixSockets
+from rucket.net.commits.commit_protocol import (
+    RequestKind,
+    ResponseKind,
+    decode,
+    encode,
+    encode_hello,
+)
+from rucket.net.commits.commit_server import CommitServer
+from rucket.net.commits.remote_commits import RemoteCommits
+from rucket.net.sockets.unix_sockets import UnixSockets
 from rucket.ports.cluster import ClusterView
 from rucket.ports.transport import Connection, ConnectionLostError
 from rucket.runtime.asyncio_tasks import AsyncioTasks

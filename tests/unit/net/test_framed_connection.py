@@ -11,8 +11,8 @@ import uvloop
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.net import framed_connection
-from rucket.net.framed_connection import FramedConnection
+from rucket.net.sockets import framed_connection
+from rucket.net.sockets.framed_connection import FramedConnection
 from rucket.ports.transport import ConnectionLostError
 
 if TYPE_CHECKING:

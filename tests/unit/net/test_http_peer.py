@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.net import http_client
-from rucket.net.http_client import HttpClient
-from rucket.net.http_peer import PooledPeer
+from rucket.net.clients import http_client
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.http_peer import PooledPeer
 from rucket.ports.http_peer import PeerLostError, PeerRequest, UnencodableRequestError
 from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.fakes import FakeClock

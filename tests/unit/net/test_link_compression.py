@@ -4,7 +4,7 @@ import itertools
 import random
 import zlib
 
-from rucket.net.link_compression import LinkCompression
+from rucket.net.regions.link_compression import LinkCompression
 
 MIB = 1024 * 1024
 TEXT = b'{"sensor": 17, "value": 3.5}\n' * (MIB // 29)

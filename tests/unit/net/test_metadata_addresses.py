@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rucket.net.metadata_addresses import is_metadata_address, is_valid_node_address
+from rucket.net.clients.metadata_addresses import is_metadata_address, is_valid_node_address
 
 
 @pytest.mark.parametrize(

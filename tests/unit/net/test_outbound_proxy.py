@@ -15,9 +15,9 @@ from rucket.cli.login.cache import LoginOptions
 from rucket.cli.login.flow import LoginFlow
 from rucket.config.endpoints import tls_for
 from rucket.config.outbound import OutboundSettings
-from rucket.net import http_client
-from rucket.net.http_client import HttpClient
-from rucket.net.outbound_proxy import DIRECT, Proxy
+from rucket.net.clients import http_client
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.outbound_proxy import DIRECT, Proxy
 from tests.support.certificates import write_private_chain
 from tests.support.tunnel_proxy import tunnel_proxy
 from tests.unit.fakes import FakeClock

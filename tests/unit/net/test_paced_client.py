@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from rucket.net import paced_client
-from rucket.net.outbound_proxy import DIRECT
-from rucket.net.paced_client import PacedHttpClient
+from rucket.net.clients import paced_client
+from rucket.net.clients.outbound_proxy import DIRECT
+from rucket.net.clients.paced_client import PacedHttpClient
 
 KIB = 1024
 TIMEOUT_S = 1.5

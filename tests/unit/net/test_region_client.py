@@ -9,15 +9,15 @@ from contextlib import contextmanager
 import pytest
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
-from rucket.net import http_client
+from rucket.net.clients import http_client
+from rucket.net.clients.http_client import HttpClient
+from rucket.net.clients.outbound_proxy import DIRECT
 from rucket.net.cluster.member_identity import (
     CERTIFICATE_LIFETIME_DAYS,
     MemberIdentity,
     server_name,
 )
-from rucket.net.http_client import HttpClient
-from rucket.net.outbound_proxy import DIRECT
-from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
+from rucket.net.regions.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.ports.regions import ForwardedRequest
 from rucket.runtime.system import SystemClock
 from tests.support.server import free_ports

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from rucket.net.http_client import Connection
+from rucket.net.clients.http_client import Connection
 
 TIMEOUT_S = 1.0
 CHUNK = bytes(1024 * 1024)

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import uvloop
 
-from rucket.net import unix_sockets
+from rucket.net.sockets import unix_sockets
 
 
 def test_listening_outlasts_the_descriptor_that_named_the_socket(tmp_path, monkeypatch):

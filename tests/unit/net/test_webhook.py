@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import DeliveryFailedError
-from rucket.net import http_client
-from rucket.net.s3_notification import encode_notification
-from rucket.net.webhook import SIGNATURE_HEADER, Webhook, WebhookTarget
+from rucket.net.clients import http_client
+from rucket.net.notifications.s3_notification import encode_notification
+from rucket.net.notifications.webhook import SIGNATURE_HEADER, Webhook, WebhookTarget
 from rucket.state.delivery.events import Event, EventKind
 from tests.support.stub_server import StubHandler, StubServer
 

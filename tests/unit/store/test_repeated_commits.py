@@ -11,9 +11,9 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CommitUnknownError
 from rucket.model.records import Content, ObjectMetadata
-from rucket.net.commit_server import CommitServer
-from rucket.net.remote_commits import RemoteCommits
-from rucket.net.unix_sockets import UnixSockets
+from rucket.net.commits.commit_server import CommitServer
+from rucket.net.commits.remote_commits import RemoteCommits
+from rucket.net.sockets.unix_sockets import UnixSockets
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import CreateBucket, ForgetGarbage, PutObject

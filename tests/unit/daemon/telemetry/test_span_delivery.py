@@ -10,8 +10,8 @@ import pytest
 
 from rucket.config.tracing import TracingSettings
 from rucket.daemon.telemetry.span_export import SpanExporter
-from rucket.net import trace_collector
-from rucket.net.trace_collector import CollectorTarget
+from rucket.net.services import trace_collector
+from rucket.net.services.trace_collector import CollectorTarget
 from rucket.observe.metrics.server_metrics import TraceMetrics
 from rucket.observe.tracing.traces import SpanQueue, Tracer
 from rucket.runtime.system import SystemClock, SystemRandom

@@ -10,10 +10,10 @@ import pytest
 
 from rucket.model.algorithms.health import Health
 from rucket.model.names import BlobId
+from rucket.net.clients.http_client import HttpClient
 from rucket.net.cluster import peer_watch
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import ReplicaClient
-from rucket.net.http_client import HttpClient
 from rucket.runtime.system import SystemClock
 from tests.support.polling import wait_until
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, Node, ServiceLoop

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from rucket.net.http_client import Connection
+    from rucket.net.clients.http_client import Connection
 
 
 def test_a_connection_is_given_back_once_nobody_waits_on_it(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import DeviceUnavailableError
-from rucket.net import http_client
+from rucket.net.clients import http_client
 from rucket.runtime.system import SystemClock
 from tests.unit.cluster.loopback_cluster import (
     HOST,

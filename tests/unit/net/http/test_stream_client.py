@@ -4,8 +4,8 @@ from contextlib import closing, suppress
 
 import pytest
 
+from rucket.net.clients.http_client import HttpClient
 from rucket.net.http.stream_client import StreamClient
-from rucket.net.http_client import HttpClient
 from rucket.ports.http_peer import PeerLostError, PeerRequest
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from tests.support.stub_server import StubHandler, StubServer

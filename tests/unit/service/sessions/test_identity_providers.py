@@ -14,8 +14,8 @@ import pytest
 from rucket.cli.login.cache import LoginOptions
 from rucket.cli.login.flow import LoginFlow
 from rucket.config.oidc import IssuerSettings
-from rucket.net.authorization_codes import AuthorizationCodeClient
-from rucket.net.issuer_client import IssuerClient
+from rucket.net.services.authorization_codes import AuthorizationCodeClient
+from rucket.net.services.issuer_client import IssuerClient
 from tests.unit.fakes import ROOT
 from tests.unit.service.sessions.store import Caller, members, policy, reading
 

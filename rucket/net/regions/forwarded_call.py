@@ -20,13 +20,13 @@ from rucket.model.messages.region_messages import (
     FORWARDED_TLS_PARAMETER,
     FORWARDED_TRACE_HEADER,
 )
-from rucket.net.http_client import REQUEST_ERRORS
+from rucket.net.clients.http_client import REQUEST_ERRORS
 from rucket.ports.regions import ForwardedResponse, ForwardedStream
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from rucket.net.http_client import Connection, PooledConnection
+    from rucket.net.clients.http_client import Connection, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest
 

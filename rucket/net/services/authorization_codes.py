@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.encoding.oauth import client_credentials
 from rucket.model.errors import ConfigurationError
-from rucket.net.issuer_client import json_object
+from rucket.net.services.issuer_client import json_object
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket.net.issuer_client import IssuerClient
+    from rucket.net.services.issuer_client import IssuerClient
     from rucket.ports.clock import Clock
 
 _T = TypeVar("_T")

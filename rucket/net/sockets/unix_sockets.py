@@ -1,8 +1,8 @@
 """Implements the `Transport` port with Unix sockets, for the processes of a node.
 
-An endpoint is the path of a socket. `rucket.net.framed_connection` defines the message framing.
-Connections are accepted only from processes that run as the same user or as root, regardless of the
-socket file's mode.
+An endpoint is the path of a socket. `rucket.net.sockets.framed_connection` defines the message
+framing. Connections are accepted only from processes that run as the same user or as root,
+regardless of the socket file's mode.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
 
-from rucket.net.framed_connection import FramedConnection
+from rucket.net.sockets.framed_connection import FramedConnection
 from rucket.ports.transport import Connection, ConnectionLostError, Transport
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from http.client import BadStatusLine
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import DeliveryFailedError, MessageRejectedError
-from rucket.net.http_client import REQUEST_ERRORS, HttpClient
-from rucket.net.s3_notification import encode_notification
+from rucket.net.clients.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.notifications.s3_notification import encode_notification
 
 if TYPE_CHECKING:
     import ssl

@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode, urlsplit
 
 from rucket.model.errors import ConfigurationError
-from rucket.net.http_client import REQUEST_ERRORS, HttpClient
-from rucket.net.socket_deadline import shutdown_at_deadline
+from rucket.net.clients.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.clients.socket_deadline import shutdown_at_deadline
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Mapping
 
-    from rucket.net.outbound_proxy import Proxies
+    from rucket.net.clients.outbound_proxy import Proxies
 
 RESPONSE_SIZE_BYTES_MAX: Final = 256 * 1024
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 
 from rucket.model.errors import MajorityLostError, OperatingError, OverloadedError, StorageFullError
-from rucket.net.commit_protocol import (
+from rucket.net.commits.commit_protocol import (
     RequestKind,
     ResponseKind,
     check_hello,

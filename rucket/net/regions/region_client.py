@@ -29,9 +29,9 @@ from rucket.model.messages.region_messages import (
     encode_message,
     encode_piece,
 )
-from rucket.net.forwarded_call import ForwardedCall
-from rucket.net.http_client import REQUEST_ERRORS
-from rucket.net.link_compression import LinkCompression
+from rucket.net.clients.http_client import REQUEST_ERRORS
+from rucket.net.regions.forwarded_call import ForwardedCall
+from rucket.net.regions.link_compression import LinkCompression
 from rucket.observe.tracing.traces import TRACE_PARENT
 from rucket.ports.regions import ForwardedResponse, PeerRegion
 from rucket.ports.spans import begin_span
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from rucket.model.messages.key_messages import ConditionalWrite, KeyRequest
     from rucket.model.messages.region_messages import Batch, UploadRequest
     from rucket.model.records import Record
-    from rucket.net.http_client import HttpClient, HttpResponse, PooledConnection
+    from rucket.net.clients.http_client import HttpClient, HttpResponse, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest, ForwardedStream
 
@@ -61,7 +61,7 @@ class RegionClient(PeerRegion):
 
     Args:
         nodes: one client for each node in the peer region. The clients authenticate with the local
-            region's certificate, and should be paced (`rucket.net.paced_client`).
+            region's certificate, and should be paced (`rucket.net.clients.paced_client`).
         wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 

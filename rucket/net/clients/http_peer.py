@@ -6,12 +6,12 @@ import http.client
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.net.http_client import REQUEST_ERRORS
+from rucket.net.clients.http_client import REQUEST_ERRORS
 from rucket.ports.http_peer import PeerLostError, PeerResponse, UnencodableRequestError
 from rucket.ports.spans import NO_SPAN, begin_span
 
 if TYPE_CHECKING:
-    from rucket.net.http_client import HttpClient, PooledConnection
+    from rucket.net.clients.http_client import HttpClient, PooledConnection
     from rucket.ports.disk import Buffer
     from rucket.ports.http_peer import PeerRequest
     from rucket.ports.spans import Attribute, Span

@@ -2,8 +2,9 @@
 
 While the node restarts, commits wait and are resent on the next connection. The commit ID prevents
 a command from being applied twice. A resent command also carries the log position at which it was
-first sent, so the node can check that it still has the outcome (`rucket.net.commit_protocol`). If
-the node's disk rejects writes, commits fail immediately, because the node will not be back up soon.
+first sent, so the node can check that it still has the outcome
+(`rucket.net.commits.commit_protocol`). If the node's disk rejects writes, commits fail immediately,
+because the node will not be back up soon.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
-from rucket.net.commit_protocol import (
+from rucket.net.commits.commit_protocol import (
     RequestKind,
     ResponseKind,
     check_hello,

@@ -34,7 +34,7 @@ from rucket.model.errors import (
     KMSNotFoundException,
     OperatingError,
 )
-from rucket.net.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.clients.http_client import REQUEST_ERRORS, HttpClient
 from rucket.ports.key_service import KeyService
 
 if TYPE_CHECKING:

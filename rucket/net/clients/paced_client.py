@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from typing_extensions import override
 
-from rucket.net.http_client import Connection, HttpClient
+from rucket.net.clients.http_client import Connection, HttpClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

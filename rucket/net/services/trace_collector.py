@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeliveryFailedError
-from rucket.net.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.clients.http_client import REQUEST_ERRORS, HttpClient
 from rucket.observe.tracing.otlp import encode_spans, refused_count
 
 if TYPE_CHECKING:

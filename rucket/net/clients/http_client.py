@@ -22,16 +22,16 @@ from urllib.parse import urlsplit
 
 from typing_extensions import override
 
-from rucket.net.client_tls import create_client_context
-from rucket.net.metadata_addresses import is_metadata_address
-from rucket.net.outbound_proxy import USER_AGENT, select_proxy
-from rucket.net.socket_deadline import shutdown_at_deadline
+from rucket.net.clients.client_tls import create_client_context
+from rucket.net.clients.metadata_addresses import is_metadata_address
+from rucket.net.clients.outbound_proxy import USER_AGENT, select_proxy
+from rucket.net.clients.socket_deadline import shutdown_at_deadline
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from rucket.net.outbound_proxy import Proxies, Proxy
+    from rucket.net.clients.outbound_proxy import Proxies, Proxy
     from rucket.ports.clock import Clock
 
 REQUEST_ERRORS: Final = (OSError, http.client.HTTPException)

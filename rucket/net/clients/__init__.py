@@ -1,0 +1,1 @@
+"""The HTTP client for outgoing requests, and the rules for its connections."""

@@ -1,0 +1,1 @@
+"""Carries commits between the gateways and the node process."""

@@ -1,0 +1,1 @@
+"""Clients for identity providers, key management services and trace collectors."""

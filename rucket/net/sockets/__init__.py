@@ -1,0 +1,1 @@
+"""Accepts sockets, and implements the connection ports on them."""

@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from chaos.cluster_stage import MEMBER_COUNTS
 from chaos.drills import DRILLS
 from chaos.errors import ChaosError
 from chaos.execution import RunResult
 from chaos.presentation import overall_verdict, report_files
 from chaos.scenario import Requirement
 from chaos.scenarios import CLUSTER_NAMES, SCENARIOS
-from chaos.server_stage import is_supported, unmet_requirements
 from chaos.session import Session
+from chaos.stages.cluster_stage import MEMBER_COUNTS
+from chaos.stages.server_stage import is_supported, unmet_requirements
 from chaos.tailoring import with_node, with_objectives
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import PlatformError

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from chaos.group import NodeRole
-from chaos.host_faults import resolve_node
+from chaos.faults.host_faults import resolve_node
 from chaos.scenario import Hypothesis, Load, PlannedFault, Requirement, Scenario
+from chaos.system.group import NodeRole
 from rucket_platform.clients.health import is_live
 from rucket_platform.errors import FaultError
 
 if TYPE_CHECKING:
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
 
 _START_S = 4.0
 _FAULT_S = 15.0

@@ -11,24 +11,24 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.convergence import (
+from chaos.clients.convergence import (
     await_bucket,
     await_convergence,
     count_differences,
     remove_replicated_bucket,
     versions_of,
 )
+from chaos.clients.history_file import history_file
+from chaos.clients.spare_replicas import await_spare_replicas
+from chaos.clients.watched_objects import WatchedObjects
+from chaos.clients.workload import PREFIX, Clients, connect, keys_of
 from chaos.errors import ChaosError
-from chaos.group import member_name
-from chaos.history_file import history_file
-from chaos.old_objects import OldObjects
 from chaos.overlapping import run_overlapping
-from chaos.redundancy_verdicts import check_redundancy
 from chaos.scenario import Event, Requirement
-from chaos.spare_replicas import await_spare_replicas
-from chaos.verdicts import Verdict, evaluate
-from chaos.watched_objects import WatchedObjects
-from chaos.workload import PREFIX, Clients, connect, keys_of
+from chaos.system.group import member_name
+from chaos.verdicts.history_verdicts import Verdict, evaluate
+from chaos.verdicts.old_objects import OldObjects
+from chaos.verdicts.redundancy_verdicts import check_redundancy
 from rucket_platform.clients.retries import Cause, cause_of
 from rucket_platform.clients.s3 import bucket_location, retrying_client
 from rucket_platform.command_line import interrupts_deferred
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from mypy_boto3_s3.client import S3Client
 
     from chaos.scenario import Fault, PlannedFault, Scenario
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
     from rucket_platform.clients.connection import Connection
     from rucket_platform.histories.availability import Attempt
     from rucket_platform.targets.capabilities import Finding

@@ -14,9 +14,9 @@ from rucket_platform.errors import PlatformError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from chaos.clients.workload import Clients
     from chaos.scenario import PlannedFault
-    from chaos.stage import Stage
-    from chaos.workload import Clients
+    from chaos.system.stage import Stage
 
 _PAUSE_S = 0.2
 

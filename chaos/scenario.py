@@ -11,7 +11,7 @@ from rucket_platform.histories.history import Kind
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
     from rucket_platform.topology import SettingValue
 
 

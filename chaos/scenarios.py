@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from chaos.cluster_changes import Grow, SwitchPlacement
-from chaos.faults import (
+from chaos.faults.cluster_changes import Grow, SwitchPlacement
+from chaos.faults.group_faults import Direction, Isolate, NodeFault, PeerLatency, RemoveNode, Split
+from chaos.faults.host_faults import BreakHost
+from chaos.faults.pod_faults import BreakPod
+from chaos.faults.random_plan import generate_plan
+from chaos.faults.server_faults import (
     ClockJump,
     DamageLog,
     DiskFull,
@@ -20,12 +24,8 @@ from chaos.faults import (
     RestoreSnapshot,
     Unreachable,
 )
-from chaos.group import MemberSelector, NodeRole
-from chaos.group_faults import Direction, Isolate, NodeFault, PeerLatency, RemoveNode, Split
-from chaos.host_faults import BreakHost
-from chaos.pod_faults import BreakPod
-from chaos.random_plan import generate_plan
 from chaos.scenario import Hypothesis, Load, PlannedFault, Rebalance, Requirement, Scenario
+from chaos.system.group import MemberSelector, NodeRole
 from rucket_platform.faults.hosts import HostFault
 from rucket_platform.faults.pods import PodFault
 from rucket_platform.faults.processes import Role

@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.cluster_stage import changing_cluster_stage, local_cluster_stage
-from chaos.deployment_stage import local_deployment_stage
 from chaos.errors import ChaosError
 from chaos.execution import RunResult, run_scenario
-from chaos.host_faults import check_node_name
+from chaos.faults.host_faults import check_node_name
 from chaos.presentation import plan_lines
 from chaos.scenario import Requirement
-from chaos.server_stage import external_stage, local_stage, unmet_requirements
-from chaos.stack_stage import drill_stage, missing_for_drill
-from chaos.stage import Stage
+from chaos.stages.cluster_stage import changing_cluster_stage, local_cluster_stage
+from chaos.stages.deployment_stage import local_deployment_stage
+from chaos.stages.server_stage import external_stage, local_stage, unmet_requirements
+from chaos.stages.stack_stage import drill_stage, missing_for_drill
+from chaos.system.stage import Stage
 from chaos.tailoring import CONDITIONS, with_working_conditions
 from rucket_platform.targets.capabilities import probe
 from rucket_platform.targets.product import identify

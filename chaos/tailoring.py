@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from chaos.drills import KillNodes
 from chaos.errors import ChaosError
-from chaos.group import MemberSelector, NodeRole, member_name
-from chaos.host_faults import ROLES, BreakHost, check_node_name
-from chaos.pod_faults import BreakPod
+from chaos.faults.host_faults import ROLES, BreakHost, check_node_name
+from chaos.faults.pod_faults import BreakPod
 from chaos.scenario import Requirement
+from chaos.system.group import MemberSelector, NodeRole, member_name
 from rucket_platform.histories.history import Kind
 from rucket_platform.targets.capabilities import Capability, Support
 

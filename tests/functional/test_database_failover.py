@@ -5,12 +5,12 @@ from contextlib import ExitStack
 import pytest
 from rich.console import Console
 
-from chaos.cluster_stage import local_cluster_stage
 from chaos.execution import run_scenario
-from chaos.faults import Pause
-from chaos.group import NodeRole
-from chaos.group_faults import NodeFault
+from chaos.faults.group_faults import NodeFault
+from chaos.faults.server_faults import Pause
 from chaos.scenario import Hypothesis, Load, PlannedFault, Requirement, Scenario
+from chaos.stages.cluster_stage import local_cluster_stage
+from chaos.system.group import NodeRole
 from rucket_platform.faults.processes import Role
 from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.toxiproxy import ensure_toxiproxy

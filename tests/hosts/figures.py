@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from chaos.presentation import report_files
-from chaos.verdicts import Verdict
+from chaos.verdicts.history_verdicts import Verdict
 from rucket_platform.reports.content import Section, Table
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from botocore.exceptions import BotoCoreError, ClientError
 from rich.console import Console
 
-from chaos.workload import connect
+from chaos.clients.workload import connect
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import FaultError
 from rucket_platform.faults.hosts import HostFault

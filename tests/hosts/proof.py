@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from chaos.execution import run_scenario
 from chaos.scenario import Hypothesis, Load, PlannedFault, Requirement, Scenario
-from chaos.stage import Stage
+from chaos.system.stage import Stage
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.errors import FaultError, PlatformError
 from rucket_platform.reports.folder import check_folder, write_folder

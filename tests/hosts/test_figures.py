@@ -4,7 +4,7 @@ import json
 
 from chaos.execution import RunResult
 from chaos.scenario import Event, Scenario
-from chaos.verdicts import Verdict
+from chaos.verdicts.history_verdicts import Verdict
 from rucket_platform.histories.availability import Attempt
 from tests.hosts.figures import steps_report, summary_lines, with_steps
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from chaos.workload import connect
+from chaos.clients.workload import connect
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.outputs import read_outputs
 from rucket_platform.stacks.workspace import open_workspace

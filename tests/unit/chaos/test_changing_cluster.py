@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from chaos import changing_cluster
 from chaos.__main__ import _select_scenarios, _shortened
-from chaos.changing_cluster import ChangingCluster
+from chaos.system import changing_cluster
+from chaos.system.changing_cluster import ChangingCluster
 from rucket_platform.errors import AdminApiError
 
 if TYPE_CHECKING:

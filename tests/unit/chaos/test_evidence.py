@@ -7,18 +7,18 @@ from dataclasses import replace
 
 import pytest
 
-from chaos.convergence import Convergence
+from chaos.clients.convergence import Convergence
+from chaos.clients.history_file import history_file
+from chaos.clients.workload import ClientRecords
 from chaos.drills import DRILLS
 from chaos.errors import ChaosError
 from chaos.execution import RunResult
-from chaos.history_file import history_file
-from chaos.objectives import rto_s
 from chaos.presentation import overall_verdict
 from chaos.scenario import Event
 from chaos.scenarios import SCENARIOS
-from chaos.server_stage import external_stage
-from chaos.verdicts import evaluate, verdict_of
-from chaos.workload import ClientRecords
+from chaos.stages.server_stage import external_stage
+from chaos.verdicts.history_verdicts import evaluate, verdict_of
+from chaos.verdicts.objectives import rto_s
 from rucket_platform.histories.availability import Attempt
 from rucket_platform.histories.history import Kind, OperationOutcome
 from rucket_platform.histories.versions import VersionWrite

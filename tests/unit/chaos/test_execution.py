@@ -12,8 +12,8 @@ from chaos.execution import _run_fault_schedule
 from chaos.scenario import PlannedFault, Scenario
 
 if TYPE_CHECKING:
-    from chaos.stage import Stage
-    from chaos.workload import Clients
+    from chaos.clients.workload import Clients
+    from chaos.system.stage import Stage
 
 
 class Watch:

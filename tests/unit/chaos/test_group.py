@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from chaos.group import Group, Links, NodeRole
-from chaos.group_faults import Direction, Isolate, PeerLatency, Split
-from chaos.stage import Stage
+from chaos.faults.group_faults import Direction, Isolate, PeerLatency, Split
+from chaos.system.group import Group, Links, NodeRole
+from chaos.system.stage import Stage
 
 if TYPE_CHECKING:
     from rucket_platform.faults.toxiproxy import Proxy, Toxic

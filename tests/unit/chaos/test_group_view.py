@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import pytest
 
-from chaos.group import Group, Links
-from chaos.stage import Stage
+from chaos.system.group import Group, Links
+from chaos.system.stage import Stage
 from rucket_platform.targets.target import Account, Target
 from tests.support.stub_server import StubHandler, StubServer
 

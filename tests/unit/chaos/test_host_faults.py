@@ -11,11 +11,11 @@ import pytest
 
 from chaos.__main__ import _confirm, _select_scenarios
 from chaos.errors import ChaosError
-from chaos.host_faults import BreakHost
+from chaos.faults.host_faults import BreakHost
 from chaos.scenario import Requirement
 from chaos.scenarios import SCENARIOS
-from chaos.server_stage import unmet_requirements
-from chaos.stage import Stage
+from chaos.stages.server_stage import unmet_requirements
+from chaos.system.stage import Stage
 from rucket_platform.errors import FaultError
 from rucket_platform.faults.hosts import HostFault
 from rucket_platform.targets.target import Account, Target

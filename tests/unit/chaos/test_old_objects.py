@@ -5,9 +5,9 @@ from contextlib import closing
 import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
 
-from chaos import old_objects
-from chaos.bodies import body_of, write_id_of
-from chaos.old_objects import OldObjects
+from chaos.clients.bodies import body_of, write_id_of
+from chaos.verdicts import old_objects
+from chaos.verdicts.old_objects import OldObjects
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.listings import keys_of
 from rucket_platform.clients.s3 import retrying_client

@@ -14,9 +14,9 @@ from chaos.overlapping import run_overlapping
 from chaos.scenario import PlannedFault
 
 if TYPE_CHECKING:
+    from chaos.clients.workload import Clients
     from chaos.scenario import Event
-    from chaos.stage import Stage
-    from chaos.workload import Clients
+    from chaos.system.stage import Stage
 
 
 class Watch:

@@ -4,7 +4,7 @@ import pytest
 
 from chaos.scenario import Requirement
 from chaos.scenarios import SCENARIOS
-from chaos.server_stage import unmet_requirements
+from chaos.stages.server_stage import unmet_requirements
 from rucket_platform.errors import SubstrateError
 from rucket_platform.faults.pods import PodFault, parse_quantity
 

@@ -2,13 +2,13 @@
 
 import json
 
+from chaos.clients.workload import ClientRecords
 from chaos.execution import RunResult
-from chaos.faults import Unreachable
+from chaos.faults.server_faults import Unreachable
 from chaos.presentation import report_files
 from chaos.scenario import Event, PlannedFault, Scenario
 from chaos.scenarios import SCENARIOS
-from chaos.verdicts import evaluate
-from chaos.workload import ClientRecords
+from chaos.verdicts.history_verdicts import evaluate
 from rucket_platform.histories.history import Kind, OperationOutcome
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from chaos.faults.random_faults import ActiveFaults, Component
+from chaos.faults.random_plan import WINDOW_END_S, WINDOW_START_S
 from chaos.presentation import plan_lines
-from chaos.random_faults import ActiveFaults, Component
-from chaos.random_plan import WINDOW_END_S, WINDOW_START_S
 from chaos.scenario import Requirement, Scenario
 from chaos.scenarios import SCENARIOS
 

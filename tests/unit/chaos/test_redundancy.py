@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from chaos import watched_objects
-from chaos.bodies import body_of
-from chaos.redundancy import TrackedObject
-from chaos.redundancy_verdicts import check_redundancy
+from chaos.clients import watched_objects
+from chaos.clients.bodies import body_of
+from chaos.clients.redundancy import TrackedObject
+from chaos.clients.watched_objects import LARGE_BYTES, Observations, WatchedObjects
 from chaos.scenario import Rebalance
-from chaos.watched_objects import LARGE_BYTES, Observations, WatchedObjects
+from chaos.verdicts.redundancy_verdicts import check_redundancy
 from rucket_platform.clients.admin import BlobHolder, BlobLocation
 from rucket_platform.errors import ServerUnreachable
 

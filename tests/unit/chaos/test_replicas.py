@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from chaos.bodies import body_of
-from chaos.convergence import await_bucket, await_convergence, versions_of
-from chaos.workload import connect
+from chaos.clients.bodies import body_of
+from chaos.clients.convergence import await_bucket, await_convergence, versions_of
+from chaos.clients.workload import connect
 from rucket_platform.clients.connection import Connection
 from tests.support.server import ROOT, RucketProcess
 

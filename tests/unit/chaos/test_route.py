@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaos import route as route_module
-from chaos.route import fault_proxy
-from chaos.stage import Stage
-from chaos.workload import connect
+from chaos.clients.workload import connect
+from chaos.system import route as route_module
+from chaos.system.route import fault_proxy
+from chaos.system.stage import Stage
 from rucket_platform.targets.target import Account, Target
 from tests.support.certificates import write_private_chain
 from tests.support.stub_server import StubHandler, StubServer, server_tls

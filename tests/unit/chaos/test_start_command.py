@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from chaos import server_stage
+from chaos.stages import server_stage
 from rucket_platform.errors import WaitTimeout
 from rucket_platform.targets.target import Account, Target
 

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from chaos.bodies import body_of, write_id_of
-from chaos.convergence import Convergence
-from chaos.faults import Unreachable
+from chaos.clients.bodies import body_of, write_id_of
+from chaos.clients.convergence import Convergence
+from chaos.clients.spare_replicas import SpareReplicaResult
+from chaos.clients.workload import ClientRecords
+from chaos.faults.server_faults import Unreachable
 from chaos.scenario import Event, Hypothesis, Load, PlannedFault, Requirement, Scenario
-from chaos.spare_replicas import SpareReplicaResult
-from chaos.verdicts import Verdict, evaluate
-from chaos.workload import ClientRecords
+from chaos.verdicts.history_verdicts import Verdict, evaluate
 from rucket_platform.histories.availability import Attempt
 from rucket_platform.histories.history import Kind, OperationOutcome
 from rucket_platform.histories.listing import Listing

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from chaos.clients.workload import Clients
 from chaos.errors import ChaosError
 from chaos.scenario import Load
-from chaos.workload import Clients
 from rucket_platform.clients.connection import Connection
 from rucket_platform.histories.history import Kind, OperationOutcome
 from tests.support.stub_server import StubHandler, StubServer

@@ -7,7 +7,7 @@ from rich.console import Console
 
 from chaos.execution import run_scenario
 from chaos.scenarios import SCENARIOS
-from chaos.stage import Stage
+from chaos.system.stage import Stage
 from loadtests.bucket import run_bucket
 from loadtests.workload import Workload
 from rucket_platform.errors import PlatformError

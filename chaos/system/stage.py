@@ -6,14 +6,14 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from chaos.route import Route
+from chaos.system.route import Route
 from rucket_platform.targets.local_server import LocalServer
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from chaos.changing_cluster import ChangingCluster
-    from chaos.group import Group
+    from chaos.system.changing_cluster import ChangingCluster
+    from chaos.system.group import Group
     from rucket_platform.faults.disks import FillableDisk, SmallDisk
     from rucket_platform.faults.guard import Guard
     from rucket_platform.faults.hosts import BreakableHost

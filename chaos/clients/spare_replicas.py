@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.bodies import write_id_of
-from chaos.group import member_name
+from chaos.clients.bodies import write_id_of
+from chaos.system.group import member_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from mypy_boto3_s3.client import S3Client
 
-    from chaos.group import Group
-    from chaos.stage import Stage
+    from chaos.system.group import Group
+    from chaos.system.stage import Stage
 
 _TIMEOUT_S = 90.0
 _PAUSE_S = 1.0

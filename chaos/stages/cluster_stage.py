@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
-from chaos.changing_cluster import ChangingCluster
-from chaos.group import Group, Links
-from chaos.server_stage import server_environment
-from chaos.stage import Stage
+from chaos.stages.server_stage import server_environment
+from chaos.system.changing_cluster import ChangingCluster
+from chaos.system.group import Group, Links
+from chaos.system.stage import Stage
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.ports import find_free

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from chaos.redundancy import has_surplus, is_erasure_coded
-from chaos.verdicts import verdict_of
-from chaos.watched_objects import LARGE_BYTES, SAMPLE_COUNT_MIN
+from chaos.clients.redundancy import has_surplus, is_erasure_coded
+from chaos.clients.watched_objects import LARGE_BYTES, SAMPLE_COUNT_MIN
+from chaos.verdicts.history_verdicts import verdict_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from chaos.verdicts import Verdict
-    from chaos.watched_objects import Observations
+    from chaos.clients.watched_objects import Observations
+    from chaos.verdicts.history_verdicts import Verdict
 
 
 def check_redundancy(

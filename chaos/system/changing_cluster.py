@@ -6,7 +6,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from chaos.errors import ChaosError
-from chaos.group import member_name
+from chaos.system.group import member_name
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses

@@ -16,10 +16,16 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.bodies import body_of
+from chaos.clients.bodies import body_of
+from chaos.clients.redundancy import (
+    TrackedObject,
+    describe,
+    has_surplus,
+    is_complete,
+    is_erasure_coded,
+)
+from chaos.clients.workload import connect
 from chaos.errors import ChaosError
-from chaos.redundancy import TrackedObject, describe, has_surplus, is_complete, is_erasure_coded
-from chaos.workload import connect
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.wait import poll
 
@@ -28,8 +34,8 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3.client import S3Client
 
-    from chaos.changing_cluster import ChangingCluster
     from chaos.scenario import Rebalance
+    from chaos.system.changing_cluster import ChangingCluster
     from rucket_platform.clients.admin import AdminClient, BlobLocation
 
 LARGE_BYTES = 1024 * 1024

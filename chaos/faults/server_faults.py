@@ -18,7 +18,7 @@ from rucket_platform.faults.processes import (
 from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
     from rucket_platform.faults.toxiproxy import Toxic
 
 _DEVICE_TIMEOUT_S = 30.0

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from chaos.errors import ChaosError
-from chaos.route import fault_proxy
 from chaos.scenario import Requirement
-from chaos.stage import Environment, Stage
+from chaos.system.route import fault_proxy
+from chaos.system.stage import Environment, Stage
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import TargetError, WaitTimeout
 from rucket_platform.faults.disks import can_mount, small_disk

@@ -6,9 +6,9 @@ import math
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from chaos.objectives import rpo_s, rto_s
+from chaos.clients.workload import READS, keys_of
 from chaos.scenario import Requirement
-from chaos.workload import READS, keys_of
+from chaos.verdicts.objectives import rpo_s, rto_s
 from rucket_platform.histories.availability import recovery_s, success_rate
 from rucket_platform.histories.history import Kind, OperationOutcome
 from rucket_platform.histories.linearizability import (
@@ -22,10 +22,10 @@ from rucket_platform.histories.versions import version_problems
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from chaos.convergence import Convergence
+    from chaos.clients.convergence import Convergence
+    from chaos.clients.spare_replicas import SpareReplicaResult
+    from chaos.clients.workload import ClientRecords
     from chaos.scenario import Event, Scenario
-    from chaos.spare_replicas import SpareReplicaResult
-    from chaos.workload import ClientRecords
     from rucket_platform.histories.availability import Attempt
     from rucket_platform.histories.history import Operation
 

@@ -7,10 +7,10 @@ import sys
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
-from chaos.group import Group, Links
 from chaos.scenario import Requirement
-from chaos.server_stage import server_environment
-from chaos.stage import Stage
+from chaos.stages.server_stage import server_environment
+from chaos.system.group import Group, Links
+from chaos.system.stage import Stage
 from rucket_platform.child_process import child_process
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import FaultError

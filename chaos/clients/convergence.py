@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.bodies import write_id_of
+from chaos.clients.bodies import write_id_of
 from chaos.errors import ChaosError
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.targets.cleanup import remove_bucket

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from chaos.group import NodeRole
-from chaos.host_faults import resolve_node
+from chaos.faults.host_faults import resolve_node
+from chaos.system.group import NodeRole
 
 if TYPE_CHECKING:
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
     from rucket_platform.faults.pods import PodFault
 
 

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from chaos.errors import ChaosError
-from chaos.group import NodeRole
+from chaos.system.group import NodeRole
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, FaultError, ServerUnreachable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
     from rucket_platform.faults.hosts import BreakableHost, HostFault
 
 

@@ -12,9 +12,9 @@ from rucket_platform.faults.processes import kill_group
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from chaos.group import Group, MemberSelector, NodeRole
     from chaos.scenario import Fault
-    from chaos.stage import Stage
+    from chaos.system.group import Group, MemberSelector, NodeRole
+    from chaos.system.stage import Stage
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from chaos.stage import Stage
+    from chaos.system.stage import Stage
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,14 +11,14 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from chaos.errors import NoTargetNodeError
-from chaos.group import MemberSelector, NodeRole
+from chaos.system.group import MemberSelector, NodeRole
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from chaos.group import Group
     from chaos.scenario import Fault
-    from chaos.stage import Stage
+    from chaos.system.group import Group
+    from chaos.system.stage import Stage
 
 
 class Component(StrEnum):

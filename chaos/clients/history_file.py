@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from chaos.clients.workload import ClientRecords
     from chaos.scenario import Event
-    from chaos.workload import ClientRecords
 
 
 def history_file(records: ClientRecords, events: Sequence[Event]) -> bytes:

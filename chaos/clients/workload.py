@@ -24,9 +24,9 @@ from botocore.exceptions import (
     HTTPClientError,
 )
 
-from chaos.bodies import body_of, write_id_of
+from chaos.clients.bodies import body_of, write_id_of
 from chaos.errors import ChaosError
-from chaos.route import Route
+from chaos.system.route import Route
 from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.clients.outbound_proxy import proxy_for
@@ -41,9 +41,9 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3.client import S3Client
 
-    from chaos.convergence import Convergence
+    from chaos.clients.convergence import Convergence
+    from chaos.clients.spare_replicas import SpareReplicaResult
     from chaos.scenario import Load
-    from chaos.spare_replicas import SpareReplicaResult
     from rucket_platform.clients.connection import Connection
     from rucket_platform.histories.history import Operation
 

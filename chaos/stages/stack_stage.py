@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from chaos.drills import PartitionRegion
 from chaos.errors import ChaosError
 from chaos.scenario import Requirement
-from chaos.stage import Drill, Stage
+from chaos.system.stage import Drill, Stage
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import AdminApiError, ServerUnreachable

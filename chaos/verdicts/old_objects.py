@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from chaos.verdicts import verdict_of
+from chaos.verdicts.history_verdicts import verdict_of
 from loadtests.contents import CONTENT_TYPE, LABEL_NAME, ObjectContent, plain_etag
 from loadtests.manifest.checking import ObjectReader, Thoroughness, WrongObjectError, check_objects
 from loadtests.manifest.entries import Entry
@@ -28,7 +28,7 @@ from rucket_platform.clients.retries import Cause, UncertainOutcome, cause_of, s
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from chaos.verdicts import Verdict
+    from chaos.verdicts.history_verdicts import Verdict
 
 PREFIX = "old/"
 _KIB, _MIB = 1024, 1024 * 1024

@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from chaos.faults import ClockJump, DiskFull, DiskReadOnly, KillAll, LoseDisk, Pause
-from chaos.group import MemberSelector, NodeRole
-from chaos.group_faults import Direction, Isolate, NodeFault, PeerLatency
-from chaos.random_faults import ActiveFaults, Component, RandomFault
+from chaos.faults.group_faults import Direction, Isolate, NodeFault, PeerLatency
+from chaos.faults.random_faults import ActiveFaults, Component, RandomFault
+from chaos.faults.server_faults import ClockJump, DiskFull, DiskReadOnly, KillAll, LoseDisk, Pause
 from chaos.scenario import Load, PlannedFault, Requirement
+from chaos.system.group import MemberSelector, NodeRole
 from rucket_platform.faults.processes import Role
 
 if TYPE_CHECKING:

@@ -1,0 +1,1 @@
+"""The clients that work and observe during a scenario."""

@@ -1,0 +1,1 @@
+"""The reversible faults and planned changes that scenarios inject."""

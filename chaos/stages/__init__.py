@@ -1,0 +1,1 @@
+"""Starts or prepares the system that each kind of scenario needs."""

@@ -1,0 +1,1 @@
+"""Decides whether the system has kept its guarantees."""

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-from loadtests.bench.cpu_groups import cpu_groups
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.hardware.cpu_groups import cpu_groups
 from loadtests.bucket import run_bucket
 from loadtests.errors import LoadTestError
 from loadtests.execution import LoadTest, executed

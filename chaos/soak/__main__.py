@@ -12,9 +12,9 @@ from chaos.soak.database import DATABASE_GAUGES
 from chaos.soak.limits import GAUGES
 from chaos.soak.run import soak_cluster
 from chaos.soak.verdict import Record, judge
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result
+from loadtests.bench.reporting.results import Result
 from loadtests.bench.servers.postgres import find_postgres
 
 _NODE_COUNT_MIN = 3

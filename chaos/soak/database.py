@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from chaos.soak.clients import MIB
 from chaos.soak.limits import GARBAGE, Gauge
 from chaos.soak.verdict import Record
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.program import log
 from loadtests.bench.servers.postgres import RucketOnPostgres
 from rucket_platform.reports.content import Band

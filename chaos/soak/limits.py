@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 
 from chaos.soak.clients import MIB
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.servers.rucket import metric_total
 
 

@@ -16,8 +16,8 @@ from mypy_boto3_s3 import S3Client
 from chaos.soak import database, limits
 from chaos.soak.clients import BUCKETS, EXPIRING, MEAN_SIZE_BYTES, PLAIN, Client, InlineLoad, Name
 from chaos.soak.verdict import TURNOVER_MIN, Record
-from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.hardware.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.program import log
 from loadtests.bench.servers.postgres import RucketOnPostgres
 from loadtests.bench.servers.rucket import LEADER, Rucket, Settings

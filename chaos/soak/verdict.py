@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from chaos.soak.clients import MIB
 from chaos.soak.limits import GAUGES, Gauge
-from loadtests.bench.results import Result, series_of, table_of
+from loadtests.bench.reporting.results import Result, series_of, table_of
 from rucket_platform.command_line import ExitCode
 from rucket_platform.reports.content import Band, Block, Chart, Facts, Items, Verdict
 

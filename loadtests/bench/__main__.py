@@ -10,23 +10,23 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from loadtests.bench import gate
 from loadtests.bench.arguments import check_names, create_parser, rounds_of, workloads_of
-from loadtests.bench.calibration import measure_calibration_s
-from loadtests.bench.client_limits import find_client_limits, profile_client
-from loadtests.bench.endpoints import require_loopback
-from loadtests.bench.figures import summarize_samples
-from loadtests.bench.limits import limits_table, measure_limits
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.clients.endpoints import require_loopback
+from loadtests.bench.clients.store import Store
+from loadtests.bench.gates import cpu_gate
+from loadtests.bench.gates.calibration import measure_calibration_s
+from loadtests.bench.hardware.processes import ProcessTree
+from loadtests.bench.limits.client_limits import find_client_limits, profile_client
+from loadtests.bench.limits.machine_limits import limits_table, measure_limits
 from loadtests.bench.program import GATE_FAILED
-from loadtests.bench.random_reads import RandomReads
-from loadtests.bench.results import Result
+from loadtests.bench.reporting.figures import summarize_samples
+from loadtests.bench.reporting.results import Result
+from loadtests.bench.reporting.throughput import BASELINE, throughput_result
 from loadtests.bench.runner import StoreUnderTest, run_rounds
 from loadtests.bench.servers.garage import Garage
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import Rucket
-from loadtests.bench.store import Store
-from loadtests.bench.throughput import BASELINE, throughput_result
+from loadtests.bench.workloads.random_reads import RandomReads
 from rucket_platform.command_line import ExitCode
 from rucket_platform.reports.content import Text, Verdict
 
@@ -45,13 +45,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _measure(options: argparse.Namespace, folder: Path) -> Result:
     workloads, rounds = {each.name: each for each in workloads_of(options)}, rounds_of(options)
-    baseline = gate.read_baseline(options.cpu_gate) if options.cpu_gate else None
+    baseline = cpu_gate.read_baseline(options.cpu_gate) if options.cpu_gate else None
     with ExitStack() as stack:
         stores, servers = _open_stores(options, folder, stack)
         target = stores[0].store
         calibration_s = measure_calibration_s()
         samples = run_rounds(stores, list(workloads.values()), rounds)
-        costs = gate.costs(samples, target.name, median((calibration_s, measure_calibration_s())))
+        costs = cpu_gate.costs(
+            samples, target.name, median((calibration_s, measure_calibration_s()))
+        )
         summaries, ratios = summarize_samples(samples)
         client_limits = [
             replace(row, functions=profile_client(workloads[row.workload], target, rounds.seconds))
@@ -59,16 +61,16 @@ def _measure(options: argparse.Namespace, folder: Path) -> Result:
         ]
         limits = measure_limits(target, folder, rounds) if options.limits else []
     if options.write_cpu_baseline is not None:
-        gate.write_baseline(options.write_cpu_baseline, costs)
+        cpu_gate.write_baseline(options.write_cpu_baseline, costs)
     result = throughput_result("Benchmark", summaries, ratios)
     verdicts = []
     if baseline is not None:
-        verdicts = gate.compare_with_baseline(costs, baseline, options.tolerance)
+        verdicts = cpu_gate.compare_with_baseline(costs, baseline, options.tolerance)
         exceeded = sum(each.is_exceeded for each in verdicts)
         sentence = f"{exceeded} of {len(verdicts)} workloads exceed the CPU time in the baseline."
         exit_code = GATE_FAILED if exceeded else 0
         result = replace(result, verdict=Verdict(not exceeded, sentence), exit_code=exit_code)
-    notes = [*(each.describe() for each in client_limits), *gate.to_lines(verdicts)]
+    notes = [*(each.describe() for each in client_limits), *cpu_gate.to_lines(verdicts)]
     if options.quick:
         notes.append("This was a quick run, so do not publish its figures.")
     data = {"quick": options.quick, "servers": servers, "costs": costs, "verdicts": verdicts}

@@ -2,15 +2,15 @@
 
 import argparse
 
-from loadtests.bench import workloads
-from loadtests.bench.boto3_workloads import Boto3Requests
-from loadtests.bench.endpoints import Endpoint, EndpointError, parse_endpoint
-from loadtests.bench.listing_workloads import ListPages, Page
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError, parse_endpoint
 from loadtests.bench.program import Benchmark
-from loadtests.bench.random_reads import add_random_reads_flag, random_reads_of
+from loadtests.bench.reporting.throughput import BASELINE
 from loadtests.bench.runner import Rounds, select
-from loadtests.bench.throughput import BASELINE
 from loadtests.bench.units import KIB, MIB, number_between, parse_pattern, parse_size
+from loadtests.bench.workloads import basic_workloads
+from loadtests.bench.workloads.boto3_workloads import Boto3Requests
+from loadtests.bench.workloads.listing_workloads import ListPages, Page
+from loadtests.bench.workloads.random_reads import add_random_reads_flag, random_reads_of
 
 ROUNDS, QUICK_ROUNDS = Rounds(5, 5.0, 1.0), Rounds(3, 1.5, 0.3)
 LISTED_COUNT_STEP = 1000
@@ -70,22 +70,22 @@ def rounds_of(options: argparse.Namespace) -> Rounds:
     return (QUICK_ROUNDS if options.quick else ROUNDS).overridden(options)
 
 
-def workloads_of(options: argparse.Namespace) -> list[workloads.Workload]:
+def workloads_of(options: argparse.Namespace) -> list[basic_workloads.Workload]:
     """Return the workloads that the options select, in report order."""
     count = 2_000 if options.quick else 10_000
     methods = ("PUT", "GET", "HEAD", "DELETE")
-    found: list[workloads.Workload] = [
+    found: list[basic_workloads.Workload] = [
         *(Boto3Requests(method, size) for size in options.sizes for method in methods),
-        *map(workloads.PutObjects, options.sizes),
-        *map(workloads.GetObjects, options.sizes),
-        workloads.GetObjects(KIB, "HEAD"),
+        *map(basic_workloads.PutObjects, options.sizes),
+        *map(basic_workloads.GetObjects, options.sizes),
+        basic_workloads.GetObjects(KIB, "HEAD"),
         *random_reads_of(options),
-        workloads.DeleteObjects(options.deleted or count // 2),
-        workloads.ChunkedPuts(MIB),
-        workloads.DeleteObjects(count, batch_count=WARP_BATCH_COUNT),
-        workloads.Mixed(),
-        workloads.GetObjects(64 * MIB),
-        workloads.MultipartUploads(),
+        basic_workloads.DeleteObjects(options.deleted or count // 2),
+        basic_workloads.ChunkedPuts(MIB),
+        basic_workloads.DeleteObjects(count, batch_count=WARP_BATCH_COUNT),
+        basic_workloads.Mixed(),
+        basic_workloads.GetObjects(64 * MIB),
+        basic_workloads.MultipartUploads(),
         *(ListPages(listed, page) for listed in options.listed or [count] for page in Page),
     ]
     return select(found, options.only, "--only")

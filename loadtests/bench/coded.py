@@ -14,17 +14,17 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING
 
-from loadtests.bench.figures import Sample, summarize_samples
-from loadtests.bench.large_workloads import GetRanges, Stream, TransferStream
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.figures import Sample, summarize_samples
+from loadtests.bench.reporting.results import Result, table_of
+from loadtests.bench.reporting.throughput import BASELINE, TIMES, throughput_result
 from loadtests.bench.runner import Rounds, run_rounds, select
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import UNENCRYPTED_BULK_DATA, Rucket
-from loadtests.bench.throughput import BASELINE, TIMES, throughput_result
 from loadtests.bench.units import MIB, parse_pattern
-from loadtests.bench.workloads import GetObjects, PutObjects, Workload
+from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects, Workload
+from loadtests.bench.workloads.large_workloads import GetRanges, Stream, TransferStream
 
 if TYPE_CHECKING:
     from rucket_platform.reports.content import Cell

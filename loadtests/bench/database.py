@@ -12,19 +12,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from loadtests.bench.clients.store import Store
 from loadtests.bench.coded import LARGE_GETS, LARGE_PUTS
 from loadtests.bench.database_latency import measure_latency
-from loadtests.bench.figures import Sample, summarize_samples
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.results import Result, combine, table_of
+from loadtests.bench.reporting.figures import Sample, summarize_samples
+from loadtests.bench.reporting.results import Result, combine, table_of
+from loadtests.bench.reporting.throughput import throughput_result
 from loadtests.bench.runner import Rounds, run_rounds, select
 from loadtests.bench.servers.postgres import RucketOnPostgres, find_postgres
 from loadtests.bench.servers.rucket import LEADER, Rucket
-from loadtests.bench.store import Store
-from loadtests.bench.throughput import throughput_result
 from loadtests.bench.units import MIB, number_between, parse_pattern
-from loadtests.bench.workloads import GetObjects, PutObjects, Workload
+from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects, Workload
 from rucket_platform.faults.processes import Role, processes_with_role
 from rucket_platform.reports.content import Cell, Verdict
 

@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 from awscrt.checksums import crc32c  # type: ignore[import-untyped]
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.figures import summarize_samples
-from loadtests.bench.http_load import Request
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.clients.http_load import Request
 from loadtests.bench.program import log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.figures import summarize_samples
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.runner import Rounds, run_rounds
 from loadtests.bench.servers.postgres import RucketOnPostgres
-from loadtests.bench.workloads import GetObjects, PutObjects, Workload
+from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects, Workload
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.reports.content import Cell, Verdict
 

@@ -15,13 +15,13 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from loadtests.bench.http_load import Request
+from loadtests.bench.clients.http_load import Request
+from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD
+from loadtests.bench.clients.store import Store, body_of
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.postgres import RucketOnPostgres, find_postgres
 from loadtests.bench.servers.rucket import FOLLOWER, Settings
-from loadtests.bench.signing import UNSIGNED_PAYLOAD
-from loadtests.bench.store import Store, body_of
 from loadtests.bench.units import number_between
 from rucket_platform.reports.content import Cell, Table
 

@@ -18,16 +18,16 @@ from dataclasses import dataclass
 from itertools import starmap
 from pathlib import Path
 
-from loadtests.bench.figures import summarize_samples
-from loadtests.bench.hard_disks import HardDisk, hard_disks
-from loadtests.bench.http_load import LoadError, Request
+from loadtests.bench.clients.http_load import LoadError, Request
+from loadtests.bench.clients.store import object_key
+from loadtests.bench.hardware.hard_disks import HardDisk, hard_disks
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.figures import summarize_samples
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.runner import Rounds, run_rounds
 from loadtests.bench.servers.on_disks import MinioOnDisks, OnDisks, RucketOnDisks
-from loadtests.bench.store import object_key
 from loadtests.bench.units import KIB, MIB, format_size
-from loadtests.bench.workloads import GetObjects, PutObjects
+from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects
 from rucket_platform.reports.content import Cell, Table, Text, Verdict
 
 ROUNDS = Rounds(3, 2.5, 1)

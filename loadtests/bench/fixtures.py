@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.deployment import LOOPBACK, READY_TIMEOUT_S, Server, create_homes
 from rucket_platform.reports.content import Verdict
 from rucket_platform.substrates.ports import find_free

@@ -16,14 +16,14 @@ from pathlib import Path
 
 import psutil
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
-from loadtests.bench.http_load import LoadError
-from loadtests.bench.listing_workloads import upload_listing_objects
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.program import GATE_FAILED, Benchmark, log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.rucket import Rucket
 from loadtests.bench.units import MIB
+from loadtests.bench.workloads.listing_workloads import upload_listing_objects
 from rucket_platform.command_line import ExitCode
 from rucket_platform.reports.content import Table, Verdict
 

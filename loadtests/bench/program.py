@@ -10,11 +10,11 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.http_load import LoadError
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.machine import DIRTY, OtherProcesses, commit, describe_machine
-from loadtests.bench.rendering import print_result, write_report
-from loadtests.bench.results import Result, Run
+from loadtests.bench.reporting.rendering import print_result, write_report
+from loadtests.bench.reporting.results import Result, Run
 from loadtests.bench.units import MIB
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 

@@ -9,11 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.cluster.clients import READ, ClusterUsers
 from loadtests.bench.cluster.figures import p99_ms
-from loadtests.bench.http_load import LoadError
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.deployment import Deployment, Server
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import FOLLOWER, UNENCRYPTED_BULK_DATA, Rucket

@@ -15,15 +15,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
-from loadtests.bench.http_load import Request, Script, run_scripts
-from loadtests.bench.program import Benchmark
-from loadtests.bench.request_limits import Limits, find_violations, read_limits, write_limits
-from loadtests.bench.results import Result, table_of
-from loadtests.bench.servers.minio import Minio
-from loadtests.bench.servers.rucket import FOLLOWER, LEADER, Rucket, Settings
-from loadtests.bench.store import Store, body_of
-from loadtests.bench.system_calls import (
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.http_load import Request, Script, run_scripts
+from loadtests.bench.clients.store import Store, body_of
+from loadtests.bench.gates.request_limits import Limits, find_violations, read_limits, write_limits
+from loadtests.bench.gates.system_calls import (
     SENDING,
     SYNCING,
     WAITING,
@@ -31,6 +27,10 @@ from loadtests.bench.system_calls import (
     SystemCall,
     read_calls,
 )
+from loadtests.bench.program import Benchmark
+from loadtests.bench.reporting.results import Result, table_of
+from loadtests.bench.servers.minio import Minio
+from loadtests.bench.servers.rucket import FOLLOWER, LEADER, Rucket, Settings
 from rucket_platform.command_line import ExitCode
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of

@@ -11,13 +11,13 @@ from typing import Protocol, Self
 
 import psutil
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.figures import Sample
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.clients.store import Store
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.program import log
-from loadtests.bench.store import Store
+from loadtests.bench.reporting.figures import Sample
 from loadtests.bench.units import number_between
-from loadtests.bench.workloads import Workload
+from loadtests.bench.workloads.basic_workloads import Workload
 
 ROUNDS_MAX = 50
 SECONDS_MAX = 120.0

@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 
 import gevent
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.signing import Signer
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.signing import Signer
 from loadtests.generator.transport import Response, S3Error
 from rucket_platform.clients.listings import IncompleteListingError, ListingProgress
 from rucket_platform.clients.retries import may_have_applied

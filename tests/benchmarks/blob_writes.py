@@ -21,7 +21,7 @@ from dataclasses import astuple, dataclass
 from typing import TYPE_CHECKING
 
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.blobs import BlobWriter
 from rucket.runtime.system import SystemClock, SystemRandom

@@ -18,10 +18,10 @@ from pathlib import Path
 
 import apsw
 
-from loadtests.bench.cpu_groups import ROOT
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.hardware.cpu_groups import ROOT
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.units import MIB
 from rucket.daemon.wiring.build import build_prefetcher
 from rucket.runtime.asyncio_tasks import AsyncioTasks

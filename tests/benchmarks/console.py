@@ -26,7 +26,7 @@ import httpx
 import psutil
 
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket_platform.reports.content import Table
 from tests.benchmarks.limits import gate_result
 from tests.browser.chromium import open_tab, running_browser

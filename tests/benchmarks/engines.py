@@ -19,7 +19,7 @@ from typing import TypeVar
 import lmdb
 
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.disk.os_disk import OsDisk
 from rucket.model.hlc import HlcTimestamp
 from rucket.ports.index import (

@@ -18,7 +18,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.daemon.process import tune_memory
 from rucket.model.entities import EntityWrite
 from rucket.ports.index import Index

@@ -15,9 +15,9 @@ import time
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.config.sources import load_settings
 from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import OperatingError

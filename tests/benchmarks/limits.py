@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from loadtests.bench.program import GATE_FAILED
-from loadtests.bench.results import Result
+from loadtests.bench.reporting.results import Result
 from rucket_platform.reports.content import Table, Verdict
 
 

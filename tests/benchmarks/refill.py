@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from tests.support.cluster import Cluster
 from tests.support.forked_rucket import run_rucket
 from tests.support.server import ROOT, RucketProcess

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.disk.os_disk import OsDisk
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table

@@ -14,9 +14,9 @@ import tarfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from tests.benchmarks.limits import gate_result
 
 if TYPE_CHECKING:

@@ -20,10 +20,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from loadtests.bench.calibration import measure_calibration_s
-from loadtests.bench.gate import Cost
+from loadtests.bench.gates.calibration import measure_calibration_s
+from loadtests.bench.gates.cpu_gate import Cost
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.config.sources import load_settings
 from rucket.daemon.process import tune_memory
 from rucket.daemon.telemetry.request_recorder import RequestRecorder

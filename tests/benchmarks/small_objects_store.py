@@ -22,7 +22,7 @@ from pathlib import Path
 import msgspec
 
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.ports.index import IndexReader, KeyGrouping, ReadSnapshot, Table

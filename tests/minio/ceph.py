@@ -7,7 +7,7 @@ import uuid
 
 import pytest
 
-from loadtests.bench.endpoints import Endpoint
+from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
 from tests.minio.programs import COMMAND_TIMEOUT_S
 from tests.support.server import free_ports

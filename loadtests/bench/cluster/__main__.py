@@ -15,18 +15,18 @@ from loadtests.bench.cluster.failover import measure_failovers
 from loadtests.bench.cluster.figures import FailoverResults, NodeLossResult, RecoveryAction
 from loadtests.bench.cluster.repair import fill, measure_loss
 from loadtests.bench.cluster.report import failover_result, loss_result
-from loadtests.bench.figures import summarize_samples
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.random_reads import add_random_reads_flag, random_reads_of
-from loadtests.bench.results import Result, combine
+from loadtests.bench.reporting.figures import summarize_samples
+from loadtests.bench.reporting.results import Result, combine
+from loadtests.bench.reporting.throughput import BASELINE, throughput_result
 from loadtests.bench.runner import Rounds, run_rounds, select
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.garage import Garage
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import FOLLOWER, LEADER, Rucket
-from loadtests.bench.throughput import BASELINE, throughput_result
 from loadtests.bench.units import KIB, MIB, parse_pattern
-from loadtests.bench.workloads import GetObjects, PutObjects, Workload
+from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects, Workload
+from loadtests.bench.workloads.random_reads import add_random_reads_flag, random_reads_of
 from rucket_platform.command_line import positive_int
 
 PARTS = ("deaths", "losses", "throughput")

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from loadtests.bench import http_load
-from loadtests.bench.http_load import LoadError
-from loadtests.bench.store import Store, bodies
+from loadtests.bench.clients import http_load
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.store import Store, bodies
 
 TIMEOUT_S = 5.0
 WAIT_S_MAX = 30.0

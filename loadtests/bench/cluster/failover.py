@@ -4,8 +4,8 @@ import time
 
 from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
 from loadtests.bench.cluster.figures import FailoverResults
+from loadtests.bench.reporting.throughput import BASELINE
 from loadtests.bench.servers.rucket import Rucket
-from loadtests.bench.throughput import BASELINE
 
 SETTLE_S = 1.0
 

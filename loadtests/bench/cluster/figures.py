@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from loadtests.bench.cluster.clients import READ, WRITE, Request
-from loadtests.bench.figures import percentile
+from loadtests.bench.reporting.figures import percentile
 
 MB = 1_000_000
 WAIT_S_MAX = 3.0

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from loadtests.bench.clients.http_load import LoadError
 from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
 from loadtests.bench.cluster.figures import NodeLossResult, RecoveryAction, p99_by_second, p99_ms
-from loadtests.bench.http_load import LoadError
 from loadtests.bench.servers.rucket import FOLLOWER, Rucket, metric_total
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.faults.processes import Role, processes_with_role

@@ -9,7 +9,7 @@ from loadtests.bench.cluster.figures import (
     FailoverResults,
     NodeLossResult,
 )
-from loadtests.bench.results import Result, first_columns, series_of, table_of
+from loadtests.bench.reporting.results import Result, first_columns, series_of, table_of
 from rucket_platform.reports.content import (
     Band,
     Cell,

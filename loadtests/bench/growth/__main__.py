@@ -17,19 +17,19 @@ from typing import TypeVar
 
 import psutil
 
-from loadtests.bench.calibration import background_calibration
-from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.figures import percentile
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.store import Store
+from loadtests.bench.gates.calibration import background_calibration
 from loadtests.bench.growth.model import Cluster, Load, Usage, normalize_cpu_speed
 from loadtests.bench.growth.report import growth_result
-from loadtests.bench.http_load import LoadError
+from loadtests.bench.hardware.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.results import Result
+from loadtests.bench.reporting.figures import percentile
+from loadtests.bench.reporting.results import Result
 from loadtests.bench.servers.rucket import LEADER, Rucket, metric_total
-from loadtests.bench.store import Store
 from loadtests.bench.units import number_between
-from loadtests.bench.workloads import GetObjects, PutObjects
+from loadtests.bench.workloads.basic_workloads import GetObjects, PutObjects
 from rucket_platform.command_line import positive_int
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of

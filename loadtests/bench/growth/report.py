@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from loadtests.bench.growth.model import MB, Cluster, Load, Machine, Model, fit
-from loadtests.bench.results import Result, series_of, table_of
+from loadtests.bench.reporting.results import Result, series_of, table_of
 from loadtests.bench.units import format_size
 from rucket_platform.reports.content import (
     Block,

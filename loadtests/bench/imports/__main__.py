@@ -17,13 +17,13 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.store import Store
 from loadtests.bench.imports.generated_source import generated_source
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.results import Result, combine, table_of
+from loadtests.bench.reporting.results import Result, combine, table_of
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import Rucket
-from loadtests.bench.store import Store
 from loadtests.bench.units import MIB
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.command_line import positive_int

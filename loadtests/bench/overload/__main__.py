@@ -15,14 +15,14 @@ from dataclasses import dataclass, replace
 from multiprocessing import get_context
 from pathlib import Path
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.store import Store
 from loadtests.bench.overload.open_loop import Load, Outcome, run
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from loadtests.bench.servers.deployment import READY_TIMEOUT_S, Deployment
 from loadtests.bench.servers.minio import Minio
 from loadtests.bench.servers.rucket import Rucket, Settings
-from loadtests.bench.store import Store
 from rucket_platform.clients.admin import AccessKeyPair
 from rucket_platform.reports.content import Cell, Verdict
 

@@ -15,9 +15,9 @@ from http import HTTPStatus
 
 import uvloop
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.signing import Signer
-from loadtests.bench.store import body_of
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.signing import Signer
+from loadtests.bench.clients.store import body_of
 
 TIMEOUT_S = 10.0
 KEY_COUNT = 64

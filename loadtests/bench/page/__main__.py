@@ -19,7 +19,7 @@ from signal import SIGINT
 import msgspec
 import psutil
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.machine import commit
 from loadtests.bench.page.markdown import (
     OTHER_CORES_MAX,
@@ -33,8 +33,8 @@ from loadtests.bench.page.markdown import (
 )
 from loadtests.bench.page.sections import SECTIONS, Section
 from loadtests.bench.program import PROGRAMS, Benchmark, log
-from loadtests.bench.rendering import markdown_table
-from loadtests.bench.throughput import BASELINE_TITLE
+from loadtests.bench.reporting.rendering import markdown_table
+from loadtests.bench.reporting.throughput import BASELINE_TITLE
 from rucket_platform.command_line import ExitCode, interrupts_deferred, run_command
 
 PAGE, README = Path("docs/reference/performance.md"), Path("README.md")

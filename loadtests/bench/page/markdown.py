@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from loadtests.bench.machine import DIRTY, UNKNOWN
 from loadtests.bench.page.sections import SECTIONS
-from loadtests.bench.rendering import markdown_table
-from loadtests.bench.results import Run, table_of
-from loadtests.bench.throughput import TIMES
+from loadtests.bench.reporting.rendering import markdown_table
+from loadtests.bench.reporting.results import Run, table_of
+from loadtests.bench.reporting.throughput import TIMES
 from rucket_platform.errors import PlatformError
 from rucket_platform.reports.content import Table
 

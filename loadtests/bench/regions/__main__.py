@@ -19,8 +19,8 @@ from loadtests.bench.regions.measurements import (
 )
 from loadtests.bench.regions.pair import RegionPair, minio_pair, rucket_pair
 from loadtests.bench.regions.report import regions_result
-from loadtests.bench.results import Result
-from loadtests.bench.throughput import BASELINE
+from loadtests.bench.reporting.results import Result
+from loadtests.bench.reporting.throughput import BASELINE
 from rucket_platform.command_line import positive_int
 
 KIB = 1024

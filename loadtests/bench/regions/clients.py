@@ -7,9 +7,9 @@ from itertools import count, islice
 from queue import PriorityQueue
 from typing import NamedTuple, Self
 
-from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
-from loadtests.bench.signing import EMPTY_SHA256
-from loadtests.bench.store import Store, object_key
+from loadtests.bench.clients.http_load import LoadError, Request, Script, run_scripts
+from loadtests.bench.clients.signing import EMPTY_SHA256
+from loadtests.bench.clients.store import Store, object_key
 from rucket_platform.clients.listings import keys_of
 
 WRITER_COUNT = 16

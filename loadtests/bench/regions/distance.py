@@ -18,19 +18,19 @@ from typing import NamedTuple
 
 from botocore.exceptions import ClientError
 
-from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.http_load import LoadError
+from loadtests.bench.clients.distinct_bodies import distinct_body
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.store import Store, object_key
 from loadtests.bench.program import Benchmark, log
 from loadtests.bench.regions import distant_pairs
 from loadtests.bench.regions.clients import ArrivalTracker
 from loadtests.bench.regions.distant_pairs import Sites
 from loadtests.bench.regions.long_link import LinkShape, enter_private_network, long_link
-from loadtests.bench.results import Result, combine, table_of
+from loadtests.bench.reporting.results import Result, combine, table_of
+from loadtests.bench.reporting.throughput import BASELINE
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.rucket import Rucket
-from loadtests.bench.store import Store, object_key
-from loadtests.bench.throughput import BASELINE
 from loadtests.bench.units import MIB, format_size
 from rucket_platform.clients.admin import AccessKeyPair
 from rucket_platform.command_line import ExitCode

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
+from loadtests.bench.clients.store import Store
 from loadtests.bench.regions.long_link import FAR
 from loadtests.bench.regions.pair import RegionPair
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment
 from loadtests.bench.servers.minio import Minio, enable_site_replication
 from loadtests.bench.servers.rucket import REGIONS, Rucket, Settings
-from loadtests.bench.store import Store
 
 FIRST_GEO_PORT = 9400
 """Every port is free in the private network, and the nodes choose higher ports for themselves."""

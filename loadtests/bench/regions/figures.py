@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from loadtests.bench.figures import percentile
 from loadtests.bench.regions.clients import Acknowledgement
 from loadtests.bench.regions.pair import Backlog
+from loadtests.bench.reporting.figures import percentile
 
 MB = 1_000_000
 LAG_S_MAX = 5.0

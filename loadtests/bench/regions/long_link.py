@@ -26,7 +26,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 
 FAR = ("198.18.0.1", "198.18.0.2")
 """The address at which each of the two sites is reached from the other site."""

@@ -5,7 +5,8 @@ import time
 from itertools import count
 from typing import NamedTuple, Self
 
-from loadtests.bench.http_load import LoadError
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.store import Store
 from loadtests.bench.regions.clients import (
     WRITER_COUNT,
     ArrivalTracker,
@@ -25,7 +26,6 @@ from loadtests.bench.regions.figures import (
     rate,
 )
 from loadtests.bench.regions.pair import Backlog, RegionPair
-from loadtests.bench.store import Store
 
 SMALL_BYTES = 1024
 POLLED_PER_SECOND = 20

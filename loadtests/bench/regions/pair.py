@@ -7,10 +7,10 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
+from loadtests.bench.clients.store import Store
 from loadtests.bench.servers.deployment import Deployment
 from loadtests.bench.servers.minio import Minio, enable_site_replication
 from loadtests.bench.servers.rucket import Rucket, metric_total, rucket_regions
-from loadtests.bench.store import Store
 
 BUCKET_TIMEOUT_S = 30.0
 # Without this header, a MinIO site proxies reads of unreplicated objects to the other site.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from statistics import median
 
 from loadtests.bench.regions.figures import LAG_S_MAX, CatchUp, Lag, RegionFailover
-from loadtests.bench.results import Result, combine, first_columns, series_of, table_of
+from loadtests.bench.reporting.results import Result, combine, first_columns, series_of, table_of
 from loadtests.bench.units import format_size
 from rucket_platform.reports.content import (
     Block,

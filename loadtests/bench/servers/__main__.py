@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.servers.deployment import Deployment, Server
 from loadtests.bench.servers.garage import Garage
 from loadtests.bench.servers.minio import Minio

@@ -12,9 +12,9 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Self
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
-from loadtests.bench.processes import ProcessTree
-from loadtests.bench.store import Store
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.store import Store
+from loadtests.bench.hardware.processes import ProcessTree
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.faults.processes import kill_group
 from rucket_platform.provider.certificate_authority import create_ca, issue

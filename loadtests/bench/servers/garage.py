@@ -9,9 +9,9 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.store import Store
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
-from loadtests.bench.store import Store
 from rucket_platform.substrates.ports import find_free
 
 COMMAND_TIMEOUT_S = 60.0

@@ -7,7 +7,7 @@ import os
 import shutil
 from pathlib import Path
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
 from rucket_platform.substrates.ports import find_free
 

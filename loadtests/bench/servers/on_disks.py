@@ -10,7 +10,7 @@ from typing import Any
 
 from typing_extensions import override
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection

@@ -12,8 +12,8 @@ from typing import Self
 
 from typing_extensions import override
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.servers.deployment import LOOPBACK, READY_TIMEOUT_S, Server, create_homes
 from loadtests.bench.servers.postgres_relay import PostgresRelay
 from loadtests.bench.servers.rucket import Rucket, Settings

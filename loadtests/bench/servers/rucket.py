@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 from typing_extensions import override
 
-from loadtests.bench.endpoints import Endpoint
+from loadtests.bench.clients.endpoints import Endpoint
 from loadtests.bench.servers.deployment import (
     CERTIFICATE,
     LOOPBACK,

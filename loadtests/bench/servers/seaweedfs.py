@@ -7,7 +7,7 @@ from pathlib import Path
 from botocore.exceptions import BotoCoreError, ClientError
 from typing_extensions import override
 
-from loadtests.bench.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
 from loadtests.bench.servers.deployment import LOOPBACK, Deployment, Server, create_homes
 from rucket_platform.substrates.ports import find_free
 

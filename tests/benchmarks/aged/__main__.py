@@ -9,9 +9,9 @@ import time
 from contextlib import ExitStack
 from statistics import median
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.program import Benchmark, log, require_free_space
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket_platform.reports.content import Verdict
 from tests.benchmarks.aged import store
 from tests.benchmarks.aged.budgets import await_redundancy

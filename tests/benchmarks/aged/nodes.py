@@ -1,11 +1,11 @@
 """Sends requests to the real servers of the aged store, and controls their jobs."""
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.http_load import Request
-from loadtests.bench.processes import ProcessTree
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.http_load import Request
+from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD
+from loadtests.bench.clients.store import Store
+from loadtests.bench.hardware.processes import ProcessTree
 from loadtests.bench.servers.rucket import metric_total
-from loadtests.bench.signing import UNSIGNED_PAYLOAD
-from loadtests.bench.store import Store
 from rucket.runtime.system import SystemClock
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection

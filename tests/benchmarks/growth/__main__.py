@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from loadtests.bench.program import Benchmark, log
-from loadtests.bench.results import Result, table_of
+from loadtests.bench.reporting.results import Result, table_of
 from rucket_platform.command_line import positive_int
 from tests.benchmarks.growth.cases import CASES, COST_FACTOR_MAX, COUNT_STEP, FACTOR, cost_of
 from tests.benchmarks.growth.meter import cpu_seconds, operations

@@ -3,8 +3,8 @@
 from contextlib import redirect_stdout
 from io import StringIO
 
-from loadtests.bench.rendering import print_result, write_report
-from loadtests.bench.results import Run
+from loadtests.bench.reporting.rendering import print_result, write_report
+from loadtests.bench.reporting.results import Run
 
 RUN = Run("python -m loadtests.bench", "2026-01-02 03:04 UTC", "abc1234", {"cores": "2"}, 0.25)
 

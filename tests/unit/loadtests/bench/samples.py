@@ -1,6 +1,6 @@
 """Sample measurements for tests of the benchmark."""
 
-from loadtests.bench.figures import Sample, Summary
+from loadtests.bench.reporting.figures import Sample, Summary
 
 
 def sample(

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from loadtests.bench.arguments import check_names, create_parser, rounds_of, workloads_of
-from loadtests.bench.endpoints import (
+from loadtests.bench.clients.endpoints import (
     Endpoint,
     EndpointError,
     parse_endpoint,

@@ -7,7 +7,7 @@ import pytest
 
 from loadtests.bench.database import SMALL_PUTS, comparison_result, flatness_result, main
 from loadtests.bench.database_latency import STATEMENTS_MAX
-from loadtests.bench.figures import Sample
+from loadtests.bench.reporting.figures import Sample
 from loadtests.bench.servers.postgres_relay import MessageCounter
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.disks import Layout, Row, parse_layouts, used_bytes
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.hard_disks import IoGroup
+from loadtests.bench.hardware.hard_disks import IoGroup
 
 
 def test_a_layout_gives_each_node_its_own_disks() -> None:

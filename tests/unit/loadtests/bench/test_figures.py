@@ -2,7 +2,7 @@
 
 import pytest
 
-from loadtests.bench.figures import compare, percentile, summarize
+from loadtests.bench.reporting.figures import compare, percentile, summarize
 from tests.unit.loadtests.bench.samples import sample
 
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.calibration import measure_calibration_s
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.gate import (
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.gates.calibration import measure_calibration_s
+from loadtests.bench.gates.cpu_gate import (
     Cost,
     compare_with_baseline,
     costs,

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.http_load import (
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.http_load import (
     LoadError,
     Request,
     Response,

@@ -8,14 +8,14 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from loadtests.bench.client_limits import find_client_limits
-from loadtests.bench.durable_writes import run_durable_writes
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.figures import Summary
-from loadtests.bench.http_load import LoadError
-from loadtests.bench.limits import LimitSummary
-from loadtests.bench.signing import Signer
-from loadtests.bench.wrk import Rate, read_output
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.signing import Signer
+from loadtests.bench.clients.wrk import Rate, read_output
+from loadtests.bench.limits.client_limits import find_client_limits
+from loadtests.bench.limits.durable_writes import run_durable_writes
+from loadtests.bench.limits.machine_limits import LimitSummary
+from loadtests.bench.reporting.figures import Summary
 from tests.unit.loadtests.bench.samples import summary
 
 OUTPUT = """\

@@ -5,8 +5,9 @@ from urllib.parse import unquote
 
 import pytest
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.listing_workloads import (
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.store import Store
+from loadtests.bench.workloads.listing_workloads import (
     FOLDER_COUNT,
     FOLDERS_PER_LETTER,
     PAGE_COUNT,
@@ -15,7 +16,6 @@ from loadtests.bench.listing_workloads import (
     folders,
     listed_prefix,
 )
-from loadtests.bench.store import Store
 
 STORE = Store(Endpoint("here", "127.0.0.1", 1, "key", "secret"), kept_bucket="kept")
 

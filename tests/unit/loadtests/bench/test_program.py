@@ -10,10 +10,10 @@ import pytest
 
 from loadtests.bench import coded
 from loadtests.bench.__main__ import main
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.machine import OtherProcesses, commit
 from loadtests.bench.program import Benchmark
-from loadtests.bench.results import Result
+from loadtests.bench.reporting.results import Result
 from loadtests.bench.servers.rucket import Rucket
 from tests.support.forked_rucket import run_rucket
 

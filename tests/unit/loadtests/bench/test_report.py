@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from loadtests.bench.client_limits import ClientLimit
 from loadtests.bench.coded import coded_result
-from loadtests.bench.figures import Ratio, Sample, summarize_samples
-from loadtests.bench.large_workloads import GetRanges
-from loadtests.bench.limits import LimitSummary, limits_table
-from loadtests.bench.rendering import markdown_table
-from loadtests.bench.throughput import BASELINE, throughput_result
+from loadtests.bench.limits.client_limits import ClientLimit
+from loadtests.bench.limits.machine_limits import LimitSummary, limits_table
+from loadtests.bench.reporting.figures import Ratio, Sample, summarize_samples
+from loadtests.bench.reporting.rendering import markdown_table
+from loadtests.bench.reporting.throughput import BASELINE, throughput_result
+from loadtests.bench.workloads.large_workloads import GetRanges
 from tests.unit.loadtests.bench.reports import render
 from tests.unit.loadtests.bench.samples import summary
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.gates.request_limits import find_violations, read_limits, write_limits
+from loadtests.bench.gates.system_calls import Destination, SystemCall, read_calls
 from loadtests.bench.request_budget import ALL, CALLS, SYNCS, WRITTEN, RequestStart, count
-from loadtests.bench.request_limits import find_violations, read_limits, write_limits
-from loadtests.bench.system_calls import Destination, SystemCall, read_calls
 
 TRACE = """\
 17 10.1 write(45<TCP:[127.0.0.1:7001->127.0.0.1:51234]>, ""..., 97) = 97

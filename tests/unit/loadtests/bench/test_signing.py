@@ -3,8 +3,8 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.signing import Signer, canonical_query
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.signing import Signer, canonical_query
 
 EXAMPLE = Endpoint(
     "example",

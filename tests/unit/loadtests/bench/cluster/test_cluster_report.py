@@ -17,10 +17,10 @@ from loadtests.bench.cluster.figures import (
 )
 from loadtests.bench.cluster.repair import ObjectCounts, RepairTotals, plan_objects, repair_totals
 from loadtests.bench.cluster.report import failover_result, loss_result
-from loadtests.bench.figures import Sample, summarize_samples
-from loadtests.bench.results import combine
+from loadtests.bench.reporting.figures import Sample, summarize_samples
+from loadtests.bench.reporting.results import combine
+from loadtests.bench.reporting.throughput import throughput_result
 from loadtests.bench.runner import select
-from loadtests.bench.throughput import throughput_result
 from tests.unit.loadtests.bench.reports import render
 
 MIB = 1024 * 1024

@@ -2,9 +2,9 @@
 
 from contextlib import ExitStack
 
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.store import Store
 from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.store import Store
 from tests.support.stub_server import StubHandler, StubServer
 
 

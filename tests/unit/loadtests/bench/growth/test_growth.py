@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.growth.__main__ import main, mean_batch_size
 from loadtests.bench.growth.model import (
     Cluster,
@@ -23,6 +22,7 @@ from loadtests.bench.growth.model import (
     normalize_cpu_speed,
 )
 from loadtests.bench.growth.report import growth_result
+from loadtests.bench.hardware.cpu_groups import CpuGroup, cpu_groups
 from tests.unit.loadtests.bench.reports import render
 
 US = 1e-6

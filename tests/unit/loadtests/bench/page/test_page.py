@@ -6,13 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from loadtests.bench.distinct_bodies import BLOCK_BYTES, distinct_body
-from loadtests.bench.figures import Sample, summarize_samples
+from loadtests.bench.clients.distinct_bodies import BLOCK_BYTES, distinct_body
 from loadtests.bench.page import __main__ as program
 from loadtests.bench.page.__main__ import PAGE, main
 from loadtests.bench.page.markdown import PageError, SavedReport, find_block, replace_block
 from loadtests.bench.page.sections import SECTIONS, Section
-from loadtests.bench.throughput import throughput_result
+from loadtests.bench.reporting.figures import Sample, summarize_samples
+from loadtests.bench.reporting.throughput import throughput_result
 from tests.support.paths import REPOSITORY
 
 PAGE_TEXT = (REPOSITORY / PAGE).read_text()

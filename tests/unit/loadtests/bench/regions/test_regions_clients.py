@@ -6,10 +6,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.http_load import LoadError
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.store import Store, object_key
 from loadtests.bench.regions.clients import WRITER_COUNT, Readers, Writers, count_contiguous
-from loadtests.bench.store import Store, object_key
 from tests.support.stub_server import StubHandler, StubServer
 
 

@@ -12,13 +12,13 @@ from itertools import count
 
 import boto3
 
-from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.endpoints import Endpoint
-from loadtests.bench.http_load import Request, Script, run_scripts
-from loadtests.bench.signing import Signer
-from loadtests.bench.store import CONNECTION_COUNT, Store, check_content, object_key
+from loadtests.bench.clients.distinct_bodies import distinct_body
+from loadtests.bench.clients.endpoints import Endpoint
+from loadtests.bench.clients.http_load import Request, Script, run_scripts
+from loadtests.bench.clients.signing import Signer
+from loadtests.bench.clients.store import CONNECTION_COUNT, Store, check_content, object_key
 from loadtests.bench.units import KIB, format_size
-from loadtests.bench.workloads import VERIFY_EVERY, StagedRun
+from loadtests.bench.workloads.basic_workloads import VERIFY_EVERY, StagedRun
 from rucket_platform.command_line import positive_int
 
 PREFIX = "random"

@@ -43,7 +43,7 @@ def background_calibration() -> Iterator[list[float]]:
     The workload's median CPU time is appended to the yielded list when the context exits.
     """
     found: list[float] = []
-    command = [sys.executable, "-m", "loadtests.bench.calibration"]
+    command = [sys.executable, "-m", "loadtests.bench.gates.calibration"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield found

@@ -10,7 +10,7 @@ from rich import box
 from rich.console import Console
 from rich.table import Table as TerminalTable
 
-from loadtests.bench.results import Result, Run
+from loadtests.bench.reporting.results import Result, Run
 from rucket_platform.reports.content import Cell, Facts, Report, Section, Table, Text
 from rucket_platform.reports.page import format_cell, html, is_numeric
 from rucket_platform.terminal_text import unescaped

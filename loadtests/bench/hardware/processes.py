@@ -2,7 +2,7 @@
 
 import psutil
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 
 
 class ProcessTree:

@@ -8,11 +8,11 @@ from itertools import count
 from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
-from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.http_load import LoadError, RunMeasurement
-from loadtests.bench.store import Store, check_content, object_key
+from loadtests.bench.clients.distinct_bodies import distinct_body
+from loadtests.bench.clients.http_load import LoadError, RunMeasurement
+from loadtests.bench.clients.store import Store, check_content, object_key
 from loadtests.bench.units import format_size
-from loadtests.bench.workloads import StagedRun
+from loadtests.bench.workloads.basic_workloads import StagedRun
 
 POOL_COUNT = 200
 READ_POOL_COUNT = 32

@@ -10,8 +10,8 @@ import threading
 import time
 from pathlib import Path
 
-from loadtests.bench.http_load import LoadError
-from loadtests.bench.store import CONNECTION_COUNT, body_of
+from loadtests.bench.clients.http_load import LoadError
+from loadtests.bench.clients.store import CONNECTION_COUNT, body_of
 
 FILES_PER_THREAD = 16
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from loadtests.bench.units import KIB, MIB
 from rucket_platform.wait import poll
 

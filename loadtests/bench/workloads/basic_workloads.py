@@ -16,10 +16,22 @@ from typing import Protocol
 
 from typing_extensions import override
 
-from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.http_load import LoadError, Request, RunMeasurement, Script, run_scripts
-from loadtests.bench.signing import Signer
-from loadtests.bench.store import CONNECTION_COUNT, Store, body_of, check_content, object_key
+from loadtests.bench.clients.distinct_bodies import distinct_body
+from loadtests.bench.clients.http_load import (
+    LoadError,
+    Request,
+    RunMeasurement,
+    Script,
+    run_scripts,
+)
+from loadtests.bench.clients.signing import Signer
+from loadtests.bench.clients.store import (
+    CONNECTION_COUNT,
+    Store,
+    body_of,
+    check_content,
+    object_key,
+)
 from loadtests.bench.units import MIB, format_size
 from rucket_platform.clients.listings import keys_of
 

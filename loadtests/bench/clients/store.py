@@ -14,10 +14,10 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from mypy_boto3_s3 import S3Client
 
-from loadtests.bench.distinct_bodies import DistinctBody, distinct_body
-from loadtests.bench.endpoints import Endpoint, EndpointError
-from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
-from loadtests.bench.signing import UNSIGNED_PAYLOAD, Signer
+from loadtests.bench.clients.distinct_bodies import DistinctBody, distinct_body
+from loadtests.bench.clients.endpoints import Endpoint, EndpointError
+from loadtests.bench.clients.http_load import LoadError, Request, Script, run_scripts
+from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD, Signer
 from rucket_platform.clients.listings import pages_of
 
 CONNECTION_COUNT = 16

@@ -10,18 +10,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.durable_writes import run_durable_writes
+from loadtests.bench.clients.distinct_bodies import distinct_body
+from loadtests.bench.clients.store import Store, object_key
+from loadtests.bench.clients.wrk import run_wrk
+from loadtests.bench.limits.durable_writes import run_durable_writes
 from loadtests.bench.program import log
-from loadtests.bench.results import table_of
+from loadtests.bench.reporting.results import table_of
+from loadtests.bench.reporting.throughput import format_ratio
 from loadtests.bench.runner import Rounds
 from loadtests.bench.servers.deployment import LOOPBACK
 from loadtests.bench.servers.nginx import nginx
-from loadtests.bench.store import Store, object_key
-from loadtests.bench.throughput import format_ratio
 from loadtests.bench.units import MIB, format_size
-from loadtests.bench.workloads import PutObjects
-from loadtests.bench.wrk import run_wrk
+from loadtests.bench.workloads.basic_workloads import PutObjects
 from rucket_platform.reports.content import Cell, Table
 
 OBJECT_COUNT = 16

@@ -16,7 +16,7 @@ import time
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 
-from loadtests.bench.endpoints import Endpoint
+from loadtests.bench.clients.endpoints import Endpoint
 
 RECEIVE_BYTES = 256 * 1024
 HEAD_BYTES_MAX = 64 * 1024

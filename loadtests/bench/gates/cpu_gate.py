@@ -1,7 +1,8 @@
 """The CPU regression gate: server CPU time per request must not exceed a stored baseline.
 
-Costs are normalized by a calibration workload (`loadtests.bench.calibration`) on the same machine.
-The cheapest round of each workload is used, because other programs can only add to the cost.
+Costs are normalized by a calibration workload (`loadtests.bench.gates.calibration`) on the same
+machine. The cheapest round of each workload is used, because other programs can only add to the
+cost.
 """
 
 import json
@@ -9,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.figures import Sample
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.reporting.figures import Sample
 
 FORMAT_VERSION = 1
 US = 1_000_000

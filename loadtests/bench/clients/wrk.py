@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.http_load import LoadError
+from loadtests.bench.clients.endpoints import EndpointError
+from loadtests.bench.clients.http_load import LoadError
 
 CONNECTION_COUNT = 16
 TIMEOUT_S = 60.0

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from loadtests.bench.figures import DISTRIBUTION_SHARES, Ratio, Summary
-from loadtests.bench.results import NO_TARGET, Result, table_of
+from loadtests.bench.reporting.figures import DISTRIBUTION_SHARES, Ratio, Summary
+from loadtests.bench.reporting.results import NO_TARGET, Result, table_of
 from rucket_platform.reports.content import Block, Cell, Chart, Series, Table, Text, Verdict
 
 BASELINE = "baseline"

@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import cycle
 
-from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
-from loadtests.bench.signing import UNSIGNED_PAYLOAD
-from loadtests.bench.store import CONNECTION_COUNT, Store, object_key, send_once
+from loadtests.bench.clients.distinct_bodies import distinct_body
+from loadtests.bench.clients.http_load import LoadError, Request, Script, run_scripts
+from loadtests.bench.clients.signing import UNSIGNED_PAYLOAD
+from loadtests.bench.clients.store import CONNECTION_COUNT, Store, object_key, send_once
 from loadtests.bench.units import KIB, MIB, format_size
-from loadtests.bench.workloads import StagedRun
+from loadtests.bench.workloads.basic_workloads import StagedRun
 
 RANGED_OBJECT_BYTES = 64 * MIB
 RANGE_COUNT = 2048

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 
 FORMAT_VERSION = 1
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from loadtests.bench.figures import Summary
-from loadtests.bench.store import Store
-from loadtests.bench.workloads import Workload
+from loadtests.bench.clients.store import Store
+from loadtests.bench.reporting.figures import Summary
+from loadtests.bench.workloads.basic_workloads import Workload
 
 US = 1_000_000
 CLIENT_BOUND_SHARE = 0.5

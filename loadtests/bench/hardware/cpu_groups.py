@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from loadtests.bench.endpoints import EndpointError
+from loadtests.bench.clients.endpoints import EndpointError
 from rucket_platform.errors import WaitTimeout
 from rucket_platform.wait import poll
 

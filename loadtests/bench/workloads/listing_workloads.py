@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
 
-from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
-from loadtests.bench.signing import Signer
-from loadtests.bench.store import CONNECTION_COUNT, Store
-from loadtests.bench.workloads import StagedRun
+from loadtests.bench.clients.http_load import LoadError, Request, Script, run_scripts
+from loadtests.bench.clients.signing import Signer
+from loadtests.bench.clients.store import CONNECTION_COUNT, Store
+from loadtests.bench.workloads.basic_workloads import StagedRun
 from rucket_platform.clients.listings import keys_of
 
 LETTERS = "abcdefghijklmnopqrst"

@@ -9,7 +9,7 @@ import hmac
 from datetime import datetime
 from urllib.parse import quote
 
-from loadtests.bench.endpoints import Endpoint
+from loadtests.bench.clients.endpoints import Endpoint
 
 EMPTY_SHA256 = hashlib.sha256(b"").hexdigest()
 UNSIGNED_PAYLOAD = "UNSIGNED-PAYLOAD"

@@ -1,0 +1,1 @@
+"""Sends requests to the stores under test."""

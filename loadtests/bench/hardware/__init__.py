@@ -1,0 +1,1 @@
+"""Measures and limits the CPU time, the memory and the disks of servers."""

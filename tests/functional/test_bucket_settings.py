@@ -11,7 +11,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.bucket import BucketKind
+from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
 from rucket_platform.settings_file.stack_config import read_topology

@@ -9,10 +9,10 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.access_key import AccessKeyKind, derive_key
+from rucket_platform.provider.contents.access_key import AccessKeyKind, derive_key
+from rucket_platform.provider.contents.user_keys import UserKeysKind
 from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.resource_kind import Effect
-from rucket_platform.provider.user_keys import UserKeysKind
 
 
 def policy(action):

@@ -17,7 +17,7 @@ from loadtests.bench.clients.store import Store
 from loadtests.bench.hardware.processes import ProcessTree
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.faults.processes import kill_group
-from rucket_platform.provider.certificate_authority import create_ca, issue
+from rucket_platform.provider.regions.certificate_authority import create_ca, issue
 from rucket_platform.wait import poll
 
 LOOPBACK = "127.0.0.1"

@@ -28,8 +28,7 @@ from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import release_name
-from rucket_platform.provider.component_schema import DEPLOYMENT_TYPE
-from rucket_platform.provider.replication import obsolete_replication_directory
+from rucket_platform.provider.regions.replication import obsolete_replication_directory
 from rucket_platform.provider.resources import (
     Certificates,
     CertificatesArgs,
@@ -44,6 +43,7 @@ from rucket_platform.provider.resources import (
     Replication,
     ReplicationArgs,
 )
+from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import Any
 
 import pulumi
 
-from rucket_platform.provider.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.provider.resources import Identity, IdentityArgs
+from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 
 _ROOT_TYPE = "pulumi:pulumi:Stack"
 

@@ -10,7 +10,7 @@ import pulumi
 
 from rucket_platform.components.kubernetes_locations import chart_secret
 from rucket_platform.components.region import Region, RegionArgs
-from rucket_platform.provider.credentials import obsolete_directory
+from rucket_platform.provider.regions.credentials import obsolete_directory
 from rucket_platform.provider.resources import (
     Credentials,
     CredentialsArgs,

@@ -19,7 +19,7 @@ from pulumi.runtime.mocks import MockMonitor
 from pulumi.runtime.settings import get_monitor
 
 from rucket_platform.installation import enclosing_project
-from rucket_platform.provider.schema import PACKAGE, VERSION
+from rucket_platform.provider.schema.provider_schema import PACKAGE, VERSION
 
 _EXECUTABLE = f"pulumi-resource-{PACKAGE}"
 _INTERPRETERS = "rucket-projects"

@@ -20,11 +20,11 @@ import yaml
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.invocation import command
-from rucket_platform.provider.bucket import BucketKind
-from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.contents.bucket import BucketKind
 from rucket_platform.provider.host_properties import lost_hosts
 from rucket_platform.provider.hosts.host_node import HostNodeKind
-from rucket_platform.provider.monitoring import MonitoringKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+from rucket_platform.provider.services.monitoring import MonitoringKind
 from rucket_platform.settings_file.text_file import read_text
 from rucket_platform.substrates.disk_changes import DiskLayout
 from rucket_platform.substrates.helm_releases import volume_policy

@@ -25,7 +25,7 @@ from rucket_platform.errors import PlatformError
 from rucket_platform.provider.engine import messages
 from rucket_platform.provider.erasure import IN_STACK_FILE
 from rucket_platform.provider.resource_kind import PartialCreateError
-from rucket_platform.provider.schema import VERSION
+from rucket_platform.provider.schema.provider_schema import VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 import pulumi
 
 from rucket_platform.provider.discovery import make_provider_discoverable
-from rucket_platform.provider.schema import PACKAGE
+from rucket_platform.provider.schema.provider_schema import PACKAGE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -48,7 +48,7 @@ def _properties(args: Any) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class NodeArgs:
-    """The inputs of a `Node`. See `provider/node.py` for the effects of changes."""
+    """The inputs of a `Node`. See `provider/regions/node.py` for the effects of changes."""
 
     directory: str
     region: str
@@ -89,10 +89,11 @@ class CredentialsArgs:
             generating a pair.
         in_kubernetes: Whether the nodes run in Kubernetes. If so, `directory` is set only if an
             earlier release left a credentials file there.
-        regions_of_deployment: The names of all regions. See `provider/replication_shutdown.py`.
+        regions_of_deployment: The names of all regions. See
+            `provider/removal/replication_shutdown.py`.
         chart_secret: The `release`, `namespace`, `context` and name (`secret`) of the Kubernetes
             Secret from which a new resource recovers existing credentials.
-        replaced_pair_digest: See `REPLACED_PAIR` in `provider/credentials.py`.
+        replaced_pair_digest: See `REPLACED_PAIR` in `provider/regions/credentials.py`.
     """
 
     directory: str | None
@@ -118,7 +119,7 @@ class Credentials(_Resource[CredentialsArgs]):
 
 @dataclass(frozen=True, slots=True)
 class CertificatesArgs:
-    """The inputs of `Certificates`. See `provider/certificates.py`."""
+    """The inputs of `Certificates`. See `provider/regions/certificates.py`."""
 
     stack: str
     names: Mapping[str, pulumi.Input[list[str]]]
@@ -176,7 +177,7 @@ class Replication(_Resource[ReplicationArgs]):
 
 @dataclass(frozen=True, slots=True)
 class HelmReleaseArgs:
-    """The inputs of a `HelmRelease`. See `provider/helm_release.py`."""
+    """The inputs of a `HelmRelease`. See `provider/regions/helm_release.py`."""
 
     region: str
     namespace: str
@@ -351,7 +352,7 @@ class Endpoint(_Resource[EndpointArgs]):
 
 @dataclass(frozen=True, slots=True)
 class MonitoringArgs:
-    """The inputs of `Monitoring`. See `provider/monitoring.py`.
+    """The inputs of `Monitoring`. See `provider/services/monitoring.py`.
 
     Attributes:
         scraped: An `S3_REGION/NODE=URL` entry for each node's metrics endpoint.
@@ -528,7 +529,7 @@ class OidcProvider(_Resource[OidcProviderArgs]):
 
 @dataclass(frozen=True, slots=True)
 class UserKeysArgs:
-    """The inputs of `UserKeys`. See `provider/user_keys.py`."""
+    """The inputs of `UserKeys`. See `provider/contents/user_keys.py`."""
 
     user: str
     key_count: int

@@ -42,11 +42,11 @@ from rucket_platform.hosts.agent import layout
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider import erasure
-from rucket_platform.provider.access_key import AccessKeyKind
-from rucket_platform.provider.bucket import BucketKind
-from rucket_platform.provider.certificates import CertificatesKind
-from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
+from rucket_platform.provider.contents.access_key import AccessKeyKind
+from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.provider.contents.region_contents import refresh_content
+from rucket_platform.provider.contents.user import UserKind
+from rucket_platform.provider.contents.user_keys import UserKeysKind
 from rucket_platform.provider.engine.operation import current_stack_file, is_destroying
 from rucket_platform.provider.guards import ownership
 from rucket_platform.provider.guards.change_check import (
@@ -60,7 +60,6 @@ from rucket_platform.provider.guards.key_backup import KeyBackupKind, SavedKeys
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
-from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
@@ -69,8 +68,6 @@ from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
 from rucket_platform.provider.iam.policy import IamPolicyKind
 from rucket_platform.provider.iam.role import IamRoleKind
 from rucket_platform.provider.iam.user import IamUserKind
-from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
-from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import (
     UNKNOWN,
     Properties,
@@ -78,10 +75,13 @@ from rucket_platform.provider.properties import (
     is_unknown,
     to_engine,
 )
-from rucket_platform.provider.region_contents import refresh_content
-from rucket_platform.provider.region_removal import lost_regions
-from rucket_platform.provider.replication import ReplicationKind
-from rucket_platform.provider.replication_shutdown import check_replication_shutdown
+from rucket_platform.provider.regions.certificates import CertificatesKind
+from rucket_platform.provider.regions.credentials import CredentialsKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.removal.region_removal import lost_regions
+from rucket_platform.provider.removal.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import (
     Effect,
     PartialCreateError,
@@ -90,9 +90,9 @@ from rucket_platform.provider.resource_kind import (
     check_input_keys,
     require_connection,
 )
-from rucket_platform.provider.schema import schema
-from rucket_platform.provider.user import UserKind
-from rucket_platform.provider.user_keys import UserKeysKind
+from rucket_platform.provider.schema.provider_schema import schema
+from rucket_platform.provider.services.endpoint import EndpointKind, LoadBalancers
+from rucket_platform.provider.services.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus

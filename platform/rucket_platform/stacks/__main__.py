@@ -21,13 +21,13 @@ from rucket_platform.invocation import (
     command,
     uses_make,
 )
-from rucket_platform.provider.endpoint import LoadBalancers
 from rucket_platform.provider.engine.login import without_secrets
 from rucket_platform.provider.erasure import permitted_state, read_consent, require_stack_file
-from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
-from rucket_platform.provider.monitoring import MonitoringServices
-from rucket_platform.provider.node import NodeKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.provider.services.endpoint import LoadBalancers
+from rucket_platform.provider.services.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file

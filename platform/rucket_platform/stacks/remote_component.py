@@ -19,9 +19,9 @@ from pulumi.resource import DependencyResource
 
 from rucket_platform.components.host_address import HostAddress
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.component_schema import COMPONENT, DEPLOYMENT_TYPE
 from rucket_platform.provider.properties import from_engine, is_unknown
-from rucket_platform.provider.schema import VERSION
+from rucket_platform.provider.schema.component_schema import COMPONENT, DEPLOYMENT_TYPE
+from rucket_platform.provider.schema.provider_schema import VERSION
 from rucket_platform.stacks.program import deploy
 
 if TYPE_CHECKING:

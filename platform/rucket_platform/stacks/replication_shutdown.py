@@ -1,6 +1,6 @@
 """Refuses an `up` that disables replication and replaces all regions at the same time.
 
-Normally, `rucket_platform.provider.replication_shutdown` checks whether replication can be
+Normally, `rucket_platform.provider.removal.replication_shutdown` checks whether replication can be
 disabled, so that plain `pulumi` commands are covered too. However, the provider has no resource to
 check if none of the existing regions remains. This module handles that case.
 """
@@ -14,7 +14,7 @@ import yaml
 
 from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
-from rucket_platform.provider.region_removal import LOST_REGIONS, lost_regions
+from rucket_platform.provider.removal.region_removal import LOST_REGIONS, lost_regions
 from rucket_platform.settings_file.text_file import read_text
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ import yaml
 
 from rucket_platform.components.kubernetes_region import IMAGE
 from rucket_platform.hosts.release import RELEASE
-from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_check import HostCheckKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.settings_file.text_file import read_text
 
 if TYPE_CHECKING:

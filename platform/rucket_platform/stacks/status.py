@@ -15,12 +15,20 @@ from rucket_platform.clients.admin import AdminClient, MemberRecord
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.certificate_authority import needs_renewal
-from rucket_platform.provider.certificates import CertificatesKind
-from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers, load_balancer_plan
-from rucket_platform.provider.helm_release import release_plan
 from rucket_platform.provider.hosts.host_node import host_plan
-from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices, monitoring_plan
+from rucket_platform.provider.regions.certificate_authority import needs_renewal
+from rucket_platform.provider.regions.certificates import CertificatesKind
+from rucket_platform.provider.regions.helm_release import release_plan
+from rucket_platform.provider.services.endpoint import (
+    EndpointKind,
+    LoadBalancers,
+    load_balancer_plan,
+)
+from rucket_platform.provider.services.monitoring import (
+    MonitoringKind,
+    MonitoringServices,
+    monitoring_plan,
+)
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus, Substrate
 from rucket_platform.terminal_text import one_line

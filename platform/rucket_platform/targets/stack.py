@@ -10,9 +10,9 @@ from rucket_platform.errors import ServerUnreachable, StackError
 from rucket_platform.faults.hosts import BreakableHost
 from rucket_platform.faults.pods import BreakablePod
 from rucket_platform.invocation import command
-from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.outputs import find_region, read_outputs
 from rucket_platform.stacks.workspace import open_workspace

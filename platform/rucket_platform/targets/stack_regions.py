@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.faults.host_region import HostRegion
 from rucket_platform.faults.local_region import LocalRegion
 from rucket_platform.provider.hosts.host_node import HostNodeKind
-from rucket_platform.provider.node import NodeKind
+from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.stacks.outputs import find_region, read_outputs
 from rucket_platform.targets.stack import hosts_of, stack_engine, target_of
 from rucket_platform.topology import DataRemoval

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import StackError, ToolError
 from rucket_platform.invocation import command
-from rucket_platform.provider.endpoint import EndpointKind
-from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
-from rucket_platform.provider.node import NodeKind
-from rucket_platform.provider.replication import ReplicationKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.services.endpoint import EndpointKind
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.outputs import read_outputs
 from rucket_platform.stacks.status import plaintext

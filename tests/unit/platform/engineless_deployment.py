@@ -15,14 +15,14 @@ from pulumi.output import Unknown
 from pulumi.runtime.mocks import MockCallArgs, MockResourceArgs, Mocks
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
-from rucket_platform.provider.certificates import CertificatesKind
-from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.guards.identity import IdentityKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
-from rucket_platform.provider.monitoring import MonitoringKind
-from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import UNKNOWN
-from rucket_platform.provider.replication import ReplicationKind
+from rucket_platform.provider.regions.certificates import CertificatesKind
+from rucket_platform.provider.regions.credentials import CredentialsKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.services.monitoring import MonitoringKind
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.support.paths import REPOSITORY

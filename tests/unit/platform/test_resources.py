@@ -8,7 +8,7 @@ import pytest
 
 from rucket_platform import invocation
 from rucket_platform.invocation import COMMAND_VARIABLE, STACK_VARIABLE, command
-from rucket_platform.provider.schema import schema
+from rucket_platform.provider.schema.provider_schema import schema
 from rucket_platform.resources import checkout, package_directory
 from tests.support.paths import REPOSITORY
 

@@ -16,7 +16,7 @@ from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.data_guard import discard_data_advice
 from rucket_platform.provider.guards.region_layout import RegionLayout
-from rucket_platform.provider.region_removal import lost_regions
+from rucket_platform.provider.removal.region_removal import lost_regions
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.guards.region_layout import DeployedRegion
 from rucket_platform.provider.host_properties import lost_hosts
 from rucket_platform.provider.properties import is_unknown
-from rucket_platform.provider.region_removal import LOST_REGIONS, lost_regions
+from rucket_platform.provider.removal.region_removal import LOST_REGIONS, lost_regions
 from rucket_platform.topology import MEMBER_COUNT_MIN
 
 if TYPE_CHECKING:

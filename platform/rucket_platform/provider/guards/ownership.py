@@ -37,7 +37,7 @@ from rucket_platform.provider.guards.sites import (
 )
 from rucket_platform.provider.host_properties import host_of, lost_hosts
 from rucket_platform.provider.properties import Properties, is_unknown
-from rucket_platform.provider.region_removal import LOST_REGIONS, is_declared_lost
+from rucket_platform.provider.removal.region_removal import LOST_REGIONS, is_declared_lost
 from rucket_platform.provider.resource_kind import PartialCreateError
 from rucket_platform.substrates.site_files import Claim, Finding
 from rucket_platform.topology import DataRemoval

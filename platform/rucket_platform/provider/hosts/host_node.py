@@ -21,16 +21,16 @@ from rucket_platform.hosts.peers import LOST_HOSTS, replacement_advice
 from rucket_platform.invocation import command
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.host_properties import host_of, lost_hosts
-from rucket_platform.provider.node import (
+from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.regions.node import (
     CERTIFICATE,
     scheme_of,
     sections_of,
     wait_until_joined,
     with_history,
 )
-from rucket_platform.provider.node_removal import decommission_node
-from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_removal import is_declared_lost
+from rucket_platform.provider.removal.node_removal import decommission_node
+from rucket_platform.provider.removal.region_removal import is_declared_lost
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, client_url, join_address

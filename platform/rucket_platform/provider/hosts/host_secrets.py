@@ -19,7 +19,9 @@ from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.peers import LOST_HOSTS
 from rucket_platform.invocation import command
-from rucket_platform.provider.credentials import (
+from rucket_platform.provider.host_properties import host_of, lost_hosts
+from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.regions.credentials import (
     REPLACED_PAIR,
     declared_pair,
     generated_pair,
@@ -28,17 +30,18 @@ from rucket_platform.provider.credentials import (
     replacement_of,
     rotated_keys,
 )
-from rucket_platform.provider.host_properties import host_of, lost_hosts
-from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_removal import (
+from rucket_platform.provider.removal.region_removal import (
     RemovedRegion,
     decommission_region,
     is_declared_lost,
     lost_regions,
 )
-from rucket_platform.provider.region_removal_hosts import RemovedHostRegion, s3_regions
-from rucket_platform.provider.region_removal_pods import RemovedKubernetesRegion, recorded_release
-from rucket_platform.provider.replication_shutdown import REGIONS
+from rucket_platform.provider.removal.region_removal_hosts import RemovedHostRegion, s3_regions
+from rucket_platform.provider.removal.region_removal_pods import (
+    RemovedKubernetesRegion,
+    recorded_release,
+)
+from rucket_platform.provider.removal.replication_shutdown import REGIONS
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO

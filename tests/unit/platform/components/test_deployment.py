@@ -2,7 +2,7 @@
 
 from rucket.config.cluster import ClusterSettings
 from rucket.config.geo import GeoSettings
-from rucket_platform.provider.certificate_authority import create_ca, issue
+from rucket_platform.provider.regions.certificate_authority import create_ca, issue
 from tests.unit.platform.resource_inputs import given, up_and_preview
 
 

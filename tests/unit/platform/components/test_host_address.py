@@ -14,13 +14,13 @@ from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import gather_facts, wait_for_boot
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
-from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.properties import UNKNOWN
+from rucket_platform.provider.regions.certificates import CertificatesKind
 from rucket_platform.provider.resource_kind import check_input_keys
+from rucket_platform.provider.services.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.topology import Host
 from tests.unit.platform.engineless_machines import HOST_KEY

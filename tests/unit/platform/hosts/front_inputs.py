@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
+from rucket_platform.provider.services.endpoint import EndpointKind, LoadBalancers
 
 KIND = EndpointKind(LoadBalancers())
 

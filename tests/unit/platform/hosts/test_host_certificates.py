@@ -22,8 +22,8 @@ from rucket_platform.hosts.agent import (
 )
 from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.certificate_authority import Identity, create_ca, issue
 from rucket_platform.provider.hosts.host_node import host_plan
+from rucket_platform.provider.regions.certificate_authority import Identity, create_ca, issue
 from tests.support.stub_server import StubHandler, StubServer
 from tests.unit.platform.hosts.fake_hosts import ssh
 from tests.unit.platform.provider.hosts.local_agents import KNOWN, node

@@ -14,8 +14,8 @@ from rucket_platform.hosts.agent import (
     system,
 )
 from rucket_platform.hosts.agent.messages import Refused
-from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.services.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.settings_file.stack_config import read_topology
 from tests.unit.platform.hosts.fake_hosts import HOSTS, declared, ssh
 from tests.unit.platform.hosts.monitoring_host import Systemd, inputs

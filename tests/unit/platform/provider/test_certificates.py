@@ -17,9 +17,9 @@ from rucket_platform.hosts.agent import (
     system,
 )
 from rucket_platform.hosts.agent.messages import Refused
-from rucket_platform.provider import certificate_authority
-from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.properties import UNKNOWN
+from rucket_platform.provider.regions import certificate_authority
+from rucket_platform.provider.regions.certificates import CertificatesKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.stacks.status import certificates_due

@@ -11,9 +11,9 @@ import psutil
 import pytest
 
 from rucket_platform.errors import PortInUse, ResourceRefused
-from rucket_platform.provider.endpoint import EndpointKind
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.services.endpoint import EndpointKind
 from rucket_platform.substrates.load_balancer_process import LoadBalancerProcesses
 from rucket_platform.substrates.process_identity import identify, live_process
 from tests.support.server import free_ports

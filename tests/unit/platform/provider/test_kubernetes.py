@@ -10,11 +10,11 @@ import pytest
 from rucket.config.geo import GeoSettings
 from rucket_platform.components.kubernetes_region import deep_merge
 from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyError
-from rucket_platform.provider import region_removal
-from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
-from rucket_platform.provider.node import NodeKind
-from rucket_platform.provider.replication import ReplicationKind
+from rucket_platform.provider.regions.credentials import CredentialsKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.removal import region_removal
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.substrates.helm_releases import HelmReleases, chart_digest

@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 
-from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.stacks.status import check_nodes
 from rucket_platform.substrates.helm_releases import CHART, HelmReleases, chart_digest

@@ -14,7 +14,7 @@ import pytest
 from rucket_platform.components.kubernetes_region import IMAGE
 from rucket_platform.errors import StackError, SubstrateError
 from rucket_platform.hosts.restart_lock import RestartLock
-from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.stacks.outputs import RegionOutputs
 from rucket_platform.stacks.rollback import rollback_variables
 from rucket_platform.stacks.upgrades import finalize_upgrades

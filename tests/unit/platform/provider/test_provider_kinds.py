@@ -18,14 +18,14 @@ from pulumi.provider.experimental.provider import (
 
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.access_key import AccessKeyKind
-from rucket_platform.provider.bucket import BucketKind
-from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.node import NodeKind
+from rucket_platform.provider.contents.access_key import AccessKeyKind
+from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.properties import UNKNOWN, from_engine, is_unknown, to_engine
+from rucket_platform.provider.regions.credentials import CredentialsKind
+from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.resource_kind import Effect, require_connection
 from rucket_platform.provider.rucket_provider import RucketProvider
-from rucket_platform.provider.user import UserKind
 from rucket_platform.substrates.substrate import (
     ConfigStatus,
     NodeStatus,
@@ -63,7 +63,7 @@ def test_an_unchanged_node_needs_nothing() -> None:
     ],
 )
 def test_each_change_of_a_node_has_its_effect(key: str, value: object, effect: Effect) -> None:
-    """The table at the top of provider/node.py."""
+    """The table at the top of provider/regions/node.py."""
     assert NodeKind(FakeSubstrate()).diff(state(), inputs(**{key: value})) == {key: effect}
 
 

@@ -8,14 +8,14 @@ import pytest
 from rich.console import Console
 
 from rucket_platform.errors import ResourceRefused, StackError
-from rucket_platform.provider import region_removal
-from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
-from rucket_platform.provider.region_removal import decommission_region
-from rucket_platform.provider.region_removal_processes import RemovedLocalRegion
-from rucket_platform.provider.replication import ReplicationKind
-from rucket_platform.provider.replication_shutdown import check_replication_shutdown
+from rucket_platform.provider.regions.credentials import CredentialsKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.provider.regions.region_removal_processes import RemovedLocalRegion
+from rucket_platform.provider.regions.replication import ReplicationKind
+from rucket_platform.provider.removal import region_removal
+from rucket_platform.provider.removal.region_removal import decommission_region
+from rucket_platform.provider.removal.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table

@@ -2,10 +2,10 @@
 
 import pytest
 
-from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.hosts import host_secrets
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
-from rucket_platform.provider.replication import ReplicationKind
+from rucket_platform.provider.regions.credentials import CredentialsKind
+from rucket_platform.provider.regions.replication import ReplicationKind
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.unit.platform.provider.hosts.local_agents import secrets
 

@@ -12,7 +12,7 @@ import pytest
 
 from rucket_platform.errors import FaultError, SubstrateError
 from rucket_platform.faults.pods import BreakablePod, PodFault
-from rucket_platform.provider.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.resource_kind import Effect, PartialCreateError
 from rucket_platform.stacks.status import check_nodes
 from rucket_platform.substrates.helm_releases import HelmReleases

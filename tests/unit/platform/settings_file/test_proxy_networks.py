@@ -11,9 +11,9 @@ import pytest
 
 from rucket.config.settings import ServerSettings
 from rucket_platform.errors import TopologyError
-from rucket_platform.provider.endpoint import load_balancer_plan
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.services.endpoint import load_balancer_plan
 from rucket_platform.settings_file import server_config
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
 from rucket_platform.substrates import containers

@@ -5,7 +5,7 @@ import pytest
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.properties import UNKNOWN
-from rucket_platform.provider.schema import schema
+from rucket_platform.provider.schema.provider_schema import schema
 from rucket_platform.settings_file.stack_fields import sections
 from rucket_platform.stacks.remote_component import check_inputs
 

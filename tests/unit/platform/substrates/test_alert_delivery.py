@@ -13,8 +13,12 @@ import httpx
 import pytest
 import yaml
 
-from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices, monitoring_plan
 from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.services.monitoring import (
+    MonitoringKind,
+    MonitoringServices,
+    monitoring_plan,
+)
 from rucket_platform.substrates import monitoring_files
 from rucket_platform.wait import wait_until
 from tests.support.server import free_ports

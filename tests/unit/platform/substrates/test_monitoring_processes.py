@@ -13,8 +13,8 @@ import psutil
 import pytest
 
 from rucket_platform.errors import SubstrateError, TopologyError
-from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.services.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.substrates.process_identity import identify, live_process
 from rucket_platform.wait import wait_until

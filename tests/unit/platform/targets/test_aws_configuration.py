@@ -4,7 +4,7 @@ import pytest
 from botocore.credentials import InstanceMetadataProvider
 
 from rucket_platform.errors import TargetError
-from rucket_platform.provider.certificate_authority import create_ca
+from rucket_platform.provider.regions.certificate_authority import create_ca
 from rucket_platform.targets.product import identify
 from rucket_platform.targets.reachability import check_reachable
 from rucket_platform.targets.selection import endpoint_target

@@ -20,8 +20,8 @@ from rucket_platform.hosts import peers
 from rucket_platform.provider import change_classes as rows
 from rucket_platform.provider.engine.operation import is_destroy_command
 from rucket_platform.provider.guards.change_check import ChangeCheckKind
-from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
 from rucket_platform.provider.rucket_provider import RucketProvider
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.settings_file.stack_fields import field_paths

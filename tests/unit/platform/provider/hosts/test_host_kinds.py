@@ -22,10 +22,10 @@ from rucket_platform.hosts.node_requirements import directories_of
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.rebooting import reboot
 from rucket_platform.hosts.release import RELEASE
-from rucket_platform.provider import region_removal
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
+from rucket_platform.provider.removal import region_removal
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.unit.platform.fake_region import answering, other, status, write_settings

@@ -9,7 +9,7 @@ from rucket_platform.hosts.load_balancer import HostLoadBalancers
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.resource_kind import changed
-from rucket_platform.provider.service import ServiceDispatcher, ServiceKind
+from rucket_platform.provider.services.service import ServiceDispatcher, ServiceKind
 from rucket_platform.settings_file.server_config import join_address
 from rucket_platform.substrates.load_balancer_process import LoadBalancerPlan, LoadBalancerProcesses
 from rucket_platform.substrates.substrate import NodeStatus

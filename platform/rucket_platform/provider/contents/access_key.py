@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
-from rucket_platform.provider.credentials import generated_pair
 from rucket_platform.provider.properties import UNKNOWN, Properties
+from rucket_platform.provider.regions.credentials import generated_pair
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 
 if TYPE_CHECKING:

@@ -15,10 +15,10 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
-from rucket_platform.provider.credentials import stored_sealing_key
-from rucket_platform.provider.node_removal import decommission_local_node
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_removal import is_declared_lost
+from rucket_platform.provider.regions.credentials import stored_sealing_key
+from rucket_platform.provider.removal.node_removal import decommission_local_node
+from rucket_platform.provider.removal.region_removal import is_declared_lost
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO

@@ -10,7 +10,7 @@ from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.engine.messages import report_progress
 from rucket_platform.provider.engine.operation import is_destroying
-from rucket_platform.provider.region_removal import is_declared_lost
+from rucket_platform.provider.removal.region_removal import is_declared_lost
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates.blockers import Blocker, wait_until_unblocked

@@ -5,7 +5,11 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from rucket_platform.provider.component_schema import COMPONENT, DEPLOYMENT_TYPE, component_types
+from rucket_platform.provider.schema.component_schema import (
+    COMPONENT,
+    DEPLOYMENT_TYPE,
+    component_types,
+)
 from rucket_platform.resources import product_version
 from rucket_platform.topology import BUCKET_SETTINGS
 

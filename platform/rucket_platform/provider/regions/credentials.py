@@ -6,7 +6,7 @@ Kubernetes has no such file, because the chart's Secret serves that purpose. If 
 left a file for such a region, the next `up` removes the file.
 
 Replicating regions share their credentials. A new region gets them from the `Replication` resource
-(see `provider/replication.py`), and follows their rotation. A region that already had other
+(see `provider/regions/replication.py`), and follows their rotation. A region that already had other
 credentials keeps them.
 
 For a cluster, the resource also holds the secret that authenticates the nodes to each other. If the
@@ -26,8 +26,8 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_removal import LOST_REGIONS, is_declared_lost
-from rucket_platform.provider.replication_shutdown import REGIONS
+from rucket_platform.provider.removal.region_removal import LOST_REGIONS, is_declared_lost
+from rucket_platform.provider.removal.replication_shutdown import REGIONS
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import NodeFiles, write_private
 from rucket_platform.topology import MEMBER_COUNT_MIN, DataRemoval

@@ -19,21 +19,24 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.credentials import (
+from rucket_platform.provider.properties import UNKNOWN, Properties
+from rucket_platform.provider.regions.credentials import (
     REPLACED_PAIR,
     generated_pair,
     given_pair,
     replaced_pair,
     stored_pair,
 )
-from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.region_removal import (
+from rucket_platform.provider.regions.region_removal_processes import RemovedLocalRegion
+from rucket_platform.provider.removal.region_removal import (
     RemovedRegion,
     decommission_region,
     lost_regions,
 )
-from rucket_platform.provider.region_removal_pods import RemovedKubernetesRegion, recorded_release
-from rucket_platform.provider.region_removal_processes import RemovedLocalRegion
+from rucket_platform.provider.removal.region_removal_pods import (
+    RemovedKubernetesRegion,
+    recorded_release,
+)
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import write_private
 from rucket_platform.topology import DataRemoval
@@ -41,7 +44,7 @@ from rucket_platform.topology import DataRemoval
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rucket_platform.provider.node import NodeKind
+    from rucket_platform.provider.regions.node import NodeKind
     from rucket_platform.substrates.helm_releases import HelmReleases
 
 _GIVEN = ("given_access_key_id", "given_secret_access_key")

@@ -9,7 +9,7 @@ from rucket_platform.hosts.monitoring import HostMonitoring
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import changed
-from rucket_platform.provider.service import ServiceDispatcher, ServiceKind
+from rucket_platform.provider.services.service import ServiceDispatcher, ServiceKind
 from rucket_platform.substrates.monitoring_files import MonitoringPlan, MonitoringView, ScrapeTarget
 from rucket_platform.substrates.monitoring_processes import MonitoringProcesses
 from rucket_platform.topology import DataRemoval

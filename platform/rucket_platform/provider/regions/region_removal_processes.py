@@ -18,7 +18,7 @@ from rucket_platform.substrates.ports import find_free
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rucket_platform.provider.node import NodeKind
+    from rucket_platform.provider.regions.node import NodeKind
 
 _PROBE_TIMEOUT_S = 2.0
 

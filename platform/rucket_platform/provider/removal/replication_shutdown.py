@@ -10,7 +10,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from rucket_platform.invocation import command
-from rucket_platform.provider.region_removal import LOST_REGIONS, lost_regions
+from rucket_platform.provider.removal.region_removal import LOST_REGIONS, lost_regions
 
 if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties

@@ -11,7 +11,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.certificate_authority import (
+from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.regions.certificate_authority import (
     Identity,
     certificate_problem,
     create_ca,
@@ -19,7 +20,6 @@ from rucket_platform.provider.certificate_authority import (
     needs_renewal,
     renew_ca,
 )
-from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 
 if TYPE_CHECKING:

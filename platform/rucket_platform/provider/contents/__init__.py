@@ -1,0 +1,1 @@
+"""The resource types for a region's buckets, users and access keys."""

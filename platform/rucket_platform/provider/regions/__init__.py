@@ -1,0 +1,1 @@
+"""The resource types for the nodes, secrets and certificates of regions."""

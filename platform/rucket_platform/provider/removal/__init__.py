@@ -1,0 +1,1 @@
+"""Removes nodes and regions from a running deployment without losing data."""

@@ -1,0 +1,1 @@
+"""The schema that describes the provider and its component to the Pulumi engine."""

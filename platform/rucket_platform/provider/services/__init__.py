@@ -1,0 +1,1 @@
+"""The resource types for the load balancer and for monitoring."""

@@ -27,7 +27,7 @@ from rucket.state.commands import CreateBucket
 from rucket.state.rows import CONTENT, OBJECT, object_row_key, version_row_key
 from rucket.state.versions.object_versions import name_of
 from rucket.store.index.sqlite_index import SqliteIndex
-from tests.unit.jobs.compared_regions import Deployment
+from tests.unit.jobs.regions.compared_regions import Deployment
 
 if TYPE_CHECKING:
     import argparse

@@ -40,7 +40,7 @@ class Refusal(enum.StrEnum):
 
 
 class RefusalObserver(Protocol):
-    """Receives refusal events. `rucket.observe.metrics.cluster_metrics` implements this protocol."""
+    """Receives refusal events. `rucket.observe.metrics.cluster_metrics` implements it."""
 
     def refused(self, reason: str) -> None:
         """Records a refused connection. `reason` is a `Refusal` value."""

@@ -40,7 +40,7 @@ from tests.benchmarks.growth import cases, cluster_cases
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, Server, key_of, running_server
 from tests.unit.database.reads.index_database import IndexDatabase
 from tests.unit.fakes import FakeIndex
-from tests.unit.jobs.refetching_regions import regions_with_bucket
+from tests.unit.jobs.regions.refetching_regions import regions_with_bucket
 from tests.unit.state.applied_log import metadata
 
 COUNT = 300

@@ -60,9 +60,9 @@ from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, Spool
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, key_of
 from tests.benchmarks.region_comparison import equal_regions
-from tests.unit.jobs.access_log_fakes import POLICY as DELIVERY_POLICY
-from tests.unit.jobs.access_log_fakes import Counts
-from tests.unit.jobs.refetching_regions import regions_with_bucket
+from tests.unit.jobs.delivery.access_log_fakes import POLICY as DELIVERY_POLICY
+from tests.unit.jobs.delivery.access_log_fakes import Counts
+from tests.unit.jobs.regions.refetching_regions import regions_with_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -23,7 +23,7 @@ from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 from tests.storage.bitrot.image import rows_of
-from tests.unit.jobs.scrub_world import Watcher
+from tests.unit.jobs.scrubbing.scrub_world import Watcher
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -16,7 +16,7 @@ from rucket.model.errors import DeviceUnavailableError
 from rucket.model.feature_versions import MIRRORS_VERSION
 from rucket.ports.index import Table
 from rucket.store.index.sqlite_index import SqliteIndex
-from tests.unit.jobs.scrub_world import ScrubWorld
+from tests.unit.jobs.scrubbing.scrub_world import ScrubWorld
 from tests.unit.store.blobs.replica_node import segment_of
 
 if TYPE_CHECKING:

@@ -30,7 +30,7 @@ from rucket.state import commands
 from rucket.state.job_controls import pause_job
 from rucket.state.rows import applied_position
 from rucket.state.versions.object_versions import name_of
-from tests.unit.jobs.compared_regions import empty_regions
+from tests.unit.jobs.regions.compared_regions import empty_regions
 from tests.unit.state.applied_log import OWNER_ID, an_id
 
 NEWEST_HLC = 2**62

@@ -14,7 +14,7 @@ from rucket.wire.s3 import request_audit
 from tests.support.object_import import version
 from tests.support.polling import wait_until_async
 from tests.unit.in_process_client import Transfer
-from tests.unit.jobs import notification_world
+from tests.unit.jobs.delivery import notification_world
 from tests.unit.wire.audited_world import Sink, World
 from tests.unit.wire.s3.extensions.imports.destination import Destination
 

@@ -18,7 +18,7 @@ from rucket.store.blobs.blob_ids import new_coded_blob_id
 from rucket.store.blobs.quarantine import FileQuarantine, NodeQuarantine
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import damage, read, running_cluster, write
-from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
+from tests.unit.jobs.scrubbing.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
 
 SIZE_BYTES = 3 * 1024 * 1024
 DATA = random.Random(0).randbytes(SIZE_BYTES)

@@ -30,7 +30,7 @@ from rucket.state.rules.stream_rules import delete_stream
 from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.tombstones import find_tombstone
 from tests.simulation.geo.agreement import shown
-from tests.unit.jobs.compared_regions import INTERVAL_S, empty_regions
+from tests.unit.jobs.regions.compared_regions import INTERVAL_S, empty_regions
 from tests.unit.state.applied_log import OWNER_ID
 
 THREE = ("ap", "eu", "us")

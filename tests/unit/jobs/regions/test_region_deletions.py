@@ -22,7 +22,7 @@ from rucket.state.rows import find_bucket
 from rucket.state.versions.expirations import rules_digest
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.revisions import revision_of
-from tests.unit.jobs.region_pair import synced_pair
+from tests.unit.jobs.regions.region_pair import synced_pair
 from tests.unit.state.applied_log import metadata
 
 

@@ -7,7 +7,7 @@ from rucket.model.records import StreamPosition
 from rucket.service.geo.progress.watermarks import replicated_by_all
 from rucket.service.geo.receiving.incoming import RECEIVED_PREFIX
 from rucket.state.commands import NoteStream
-from tests.unit.jobs.region_pair import synced_pair
+from tests.unit.jobs.regions.region_pair import synced_pair
 
 
 def _receive(pair, hlc):

@@ -8,7 +8,7 @@ from rucket.model.buckets.configurations import POLICY
 from rucket.model.errors import OverloadedError
 from rucket.model.messages.region_messages import SentRemoval, SentVersion
 from rucket.state.commands import ChangeObject, DeleteObject, ObjectChanges, PutBucketConfiguration
-from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
+from tests.unit.jobs.regions.region_pair import LARGE, SMALL, synced_pair
 
 PUBLIC = (
     b'{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", '

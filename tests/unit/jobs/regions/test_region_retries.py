@@ -30,7 +30,7 @@ from rucket.state.commands import (
     PutBucketConfiguration,
     PutObject,
 )
-from tests.unit.jobs.region_pair import LARGE, SMALL, synced_pair
+from tests.unit.jobs.regions.region_pair import LARGE, SMALL, synced_pair
 from tests.unit.state.applied_log import metadata
 
 UNMOUNTED = DeviceUnavailableError("the device is not mounted")

@@ -13,7 +13,7 @@ from rucket.state.versions.lock_history import without_lifting
 from rucket.state.versions.object_lock import NO_RETENTION
 from rucket.state.versions.object_versions import name_of
 from rucket.state.versions.tombstones import conflicts_of, find_tombstone
-from tests.unit.jobs.compared_regions import empty_regions
+from tests.unit.jobs.regions.compared_regions import empty_regions
 from tests.unit.service.geo.merge_laws import capture, merge, replicated_state
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import SiteBucket

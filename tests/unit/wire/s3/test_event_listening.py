@@ -19,7 +19,7 @@ from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 from tests.support.polling import wait_until_async
 from tests.unit.fakes import ALICE, BOB, NOW_MS
 from tests.unit.in_process_client import HOST, Transfer
-from tests.unit.jobs.notification_world import World
+from tests.unit.jobs.delivery.notification_world import World
 from tests.unit.state.applied_log import metadata
 from tests.unit.wire.user_below import user_below
 

@@ -1,6 +1,6 @@
 """The replication stream tells the lane what it has delivered in each bucket."""
 
-from tests.unit.jobs.region_pair import LARGE, synced_pair
+from tests.unit.jobs.regions.region_pair import LARGE, synced_pair
 
 
 async def test_a_transfer_holds_back_only_its_own_bucket():

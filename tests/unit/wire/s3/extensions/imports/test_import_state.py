@@ -16,7 +16,7 @@ from rucket.state.delivery.events import event_of
 from tests.support.object_import import DATE_MS, marker, version
 from tests.unit.fakes import ALICE, NOW_MS
 from tests.unit.in_process_client import Client
-from tests.unit.jobs.region_pair import Gauges
+from tests.unit.jobs.regions.region_pair import Gauges
 from tests.unit.service.replicating_sites import settle
 from tests.unit.service.site_buckets import Interrupted
 from tests.unit.wire.s3.extensions.imports.destination import Destination

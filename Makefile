@@ -9,7 +9,7 @@ PYTHON ?= python3
 STACK ?= local
 PYTEST ?= .venv/bin/python -m pytest
 QUICK_TESTS := $(addprefix tests/functional/test_,cluster.py objects.py buckets.py listing.py multipart.py versions.py auth.py) \
-	$(addprefix tests/unit/,model state service wire jobs) tests/golden \
+	$(addprefix tests/unit/,model policy state service wire jobs) tests/golden \
 	$(addprefix tests/test_,documentation.py tidy.py blob_removal.py locks.py workflows.py)
 DEPLOYMENT_TESTS := $(addprefix tests/,deploy containers charts kubernetes hosts installed release)
 # SLOW=skip omits the tests that are marked as slow, and SLOW=only runs only those tests.

@@ -1,12 +1,12 @@
 """Holds use bounded memory, and each reason is documented with a command that exists."""
 
-from pathlib import Path
 
 import pytest
 
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
+from tests.support.paths import REPOSITORY
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = REPOSITORY / "docs"
 
 
 def test_many_holds_are_counted_in_a_bounded_number_of_entries():

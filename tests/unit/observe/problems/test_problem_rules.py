@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,8 +19,9 @@ from rucket.observe.problems.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, R
 from rucket.observe.problems.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.problems.readings import Readings
 from rucket.observe.problems.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
+from tests.support.paths import REPOSITORY
 
-_FILE = Path(__file__).parents[3] / "platform" / "monitoring" / "alerts.yaml"
+_FILE = REPOSITORY / "platform" / "monitoring" / "alerts.yaml"
 _ALERTS = {
     rule["alert"]: rule
     for group in yaml.safe_load(_FILE.read_text())["groups"]

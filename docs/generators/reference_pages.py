@@ -16,7 +16,7 @@ from typer.core import TyperGroup
 from docs.generators.admin_requests import SECTIONS
 from docs.generators.s3_support import NEVER_CONFIGURED, NOT_OFFERED
 from rucket.cli.main import app
-from rucket.wire.admin.required_actions import REQUIRED_ACTIONS
+from rucket.wire.admin.api import REQUIRED_ACTIONS
 from rucket.wire.iam import api as iam
 from rucket_platform.s3model.model.rules import RECORDINGS_URL, RULES
 

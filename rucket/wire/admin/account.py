@@ -6,10 +6,7 @@ information.
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING
-
-from starlette.routing import Route
+from typing import TYPE_CHECKING, Final
 
 from rucket.model.buckets.configurations import OBJECT_LOCK
 from rucket.model.hlc import physical_ms_of
@@ -32,11 +29,9 @@ from rucket.wire.admin.account_access import (
     permitted_bucket,
     requester_of,
 )
-from rucket.wire.admin.account_policies import AccountPolicies
 from rucket.wire.admin.documents import json_response
 from rucket.wire.admin.paging import page_query
-from rucket.wire.admin.required_actions import ACCOUNT_PATH
-from rucket.wire.admin.user_status import set_user_status
+from rucket.wire.admin.routing import NO_ACTION, Deferral, RouteTable
 from rucket.wire.http.timestamps import format_iso8601
 
 if TYPE_CHECKING:
@@ -46,128 +41,115 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
 
+routes: Final = RouteTable()
 
-class AccountApi:
-    """The handlers that describe the requester's own account."""
 
-    def __init__(self, context: ServiceContext) -> None:
-        self._context = context
+@routes.add("GET /_admin/v1/account/buckets", "s3:ListBucket", Deferral.ACCOUNT)
+async def _buckets(context: ServiceContext, request: Request) -> Response:
+    """Lists the account's buckets.
 
-    def routes(self) -> list[Route]:
-        """Returns the routes."""
-        policies = AccountPolicies(self._context)
-        return [
-            Route(f"{ACCOUNT_PATH}/buckets", self._buckets, methods=["GET"]),
-            Route(f"{ACCOUNT_PATH}/buckets/{{name}}", self._bucket, methods=["GET"]),
-            Route(f"{ACCOUNT_PATH}/features", self._features, methods=["GET"]),
-            Route(f"{ACCOUNT_PATH}/users", self._users, methods=["GET"]),
-            Route(
-                f"{ACCOUNT_PATH}/users/{{name}}",
-                partial(set_user_status, self._context),
-                methods=["PATCH"],
-            ),
-            Route(f"{ACCOUNT_PATH}/policy/check", policies.check, methods=["POST"]),
-            Route(f"{ACCOUNT_PATH}/policy/simulate", policies.simulate, methods=["POST"]),
+    A requester without ``s3:ListAllMyBuckets`` sees only the buckets whose contents they may
+    list.
+    """
+    access, all_buckets_arn = access_to(request, "s3:ListAllMyBuckets"), f"{BUCKET_ARN_PREFIX}*"
+    decision = decide_action(access, all_buckets_arn)
+    if decision.is_explicit_deny:
+        enforce(access, all_buckets_arn, decision)
+    buckets, after = await search_buckets(
+        context,
+        access.requester.canonical_id,
+        page_query(request),
+        lambda bucket: decision.is_allowed or is_permitted(request, bucket, "s3:ListBucket"),
+    )
+    summaries = [_describe(context, request, bucket) for bucket in buckets]
+    return json_response({"buckets": summaries, "next": after})
+
+
+@routes.add("GET /_admin/v1/account/buckets/{name}", "s3:ListBucket", Deferral.ACCOUNT)
+async def _bucket(context: ServiceContext, request: Request) -> Response:
+    name = request.path_params["name"]
+    bucket = permitted_bucket(context, request, name, "s3:ListBucket")
+    return json_response(_describe(context, request, bucket))
+
+
+def _describe(context: ServiceContext, request: Request, bucket: BucketInfo) -> dict[str, object]:
+    """Returns a bucket's summary, with None in the fields that the requester may not see."""
+    with context.index.snapshot() as snapshot:
+        counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
+        quota = quota_view(snapshot, bucket) if is_own_bucket(request, bucket) else None
+    fields_by_action: dict[str, dict[str, object]] = {
+        "s3:ListBucket": {
+            "object_count": counts.object_count,
+            "size_bytes": counts.size_bytes,
+            "importing": is_importing(bucket),
+        },
+        "s3:ListBucketVersions": {
+            "noncurrent_count": counts.noncurrent_count,
+            "noncurrent_size_bytes": counts.noncurrent_size_bytes,
+            "delete_marker_count": counts.delete_marker_count,
+            "quota": quota,
+        },
+        "s3:ListBucketMultipartUploads": {"upload_count": counts.upload_count},
+        "s3:GetBucketVersioning": {"versioning": bucket.versioning},
+        "s3:GetBucketObjectLockConfiguration": {
+            "object_lock": OBJECT_LOCK in bucket.configurations
+        },
+        "s3:GetBucketPolicyStatus": {
+            "public": is_public(bucket),
+            "public_acls_apply": applies_public_acls(bucket),
+        },
+        "s3:GetBucketOwnershipControls": {"acls": acl_mode(bucket)},
+    }
+    summary: dict[str, object] = {
+        "name": bucket.name,
+        "created": format_iso8601(physical_ms_of(bucket.created_hlc)),
+    }
+    for action, fields in fields_by_action.items():
+        summary |= fields if is_permitted(request, bucket, action) else dict.fromkeys(fields)
+    return summary
+
+
+@routes.add("GET /_admin/v1/account/features", NO_ACTION, Deferral.ACCOUNT)
+async def _features(context: ServiceContext, request: Request) -> Response:
+    settings, encryption = context.settings, context.encryption
+    owner_id, keys = requester_of(request).canonical_id, encryption.key_service
+    with context.index.snapshot() as snapshot:
+        notification_targets = usable_targets(settings, snapshot, owner_id)
+        replication_targets = [
+            target
+            for target in sorted(settings.replication_targets)
+            if may_use_target(settings, snapshot, target, owner_id)
         ]
-
-    async def _buckets(self, request: Request) -> Response:
-        """Lists the account's buckets.
-
-        A requester without ``s3:ListAllMyBuckets`` sees only the buckets whose contents they may
-        list.
-        """
-        access, all_buckets_arn = access_to(request, "s3:ListAllMyBuckets"), f"{BUCKET_ARN_PREFIX}*"
-        decision = decide_action(access, all_buckets_arn)
-        if decision.is_explicit_deny:
-            enforce(access, all_buckets_arn, decision)
-        buckets, after = await search_buckets(
-            self._context,
-            access.requester.canonical_id,
-            page_query(request),
-            lambda bucket: decision.is_allowed or is_permitted(request, bucket, "s3:ListBucket"),
-        )
-        summaries = [self._describe(request, bucket) for bucket in buckets]
-        return json_response({"buckets": summaries, "next": after})
-
-    async def _bucket(self, request: Request) -> Response:
-        name = request.path_params["name"]
-        bucket = permitted_bucket(self._context, request, name, "s3:ListBucket")
-        return json_response(self._describe(request, bucket))
-
-    def _describe(self, request: Request, bucket: BucketInfo) -> dict[str, object]:
-        """Returns a bucket's summary, with None in the fields that the requester may not see."""
-        with self._context.index.snapshot() as snapshot:
-            counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
-            quota = quota_view(snapshot, bucket) if is_own_bucket(request, bucket) else None
-        fields_by_action: dict[str, dict[str, object]] = {
-            "s3:ListBucket": {
-                "object_count": counts.object_count,
-                "size_bytes": counts.size_bytes,
-                "importing": is_importing(bucket),
+    return json_response(
+        {
+            "region": settings.region,
+            "storage_classes": sorted(STORAGE_CLASSES | settings.archive_classes),
+            "transition_classes": [*filter(settings.offers_storage_class, CLASSES_BY_COLDNESS)],
+            "encryption": {
+                "available": encryption.ring is not None,
+                "on_by_default": encryption.is_enabled,
+                "kms_keys": [] if keys is None else keys.key_ids,
             },
-            "s3:ListBucketVersions": {
-                "noncurrent_count": counts.noncurrent_count,
-                "noncurrent_size_bytes": counts.noncurrent_size_bytes,
-                "delete_marker_count": counts.delete_marker_count,
-                "quota": quota,
-            },
-            "s3:ListBucketMultipartUploads": {"upload_count": counts.upload_count},
-            "s3:GetBucketVersioning": {"versioning": bucket.versioning},
-            "s3:GetBucketObjectLockConfiguration": {
-                "object_lock": OBJECT_LOCK in bucket.configurations
-            },
-            "s3:GetBucketPolicyStatus": {
-                "public": is_public(bucket),
-                "public_acls_apply": applies_public_acls(bucket),
-            },
-            "s3:GetBucketOwnershipControls": {"acls": acl_mode(bucket)},
+            "replication_targets": replication_targets,
+            "notification_targets": [target.arn for target in notification_targets],
         }
-        summary: dict[str, object] = {
-            "name": bucket.name,
-            "created": format_iso8601(physical_ms_of(bucket.created_hlc)),
+    )
+
+
+@routes.add("GET /_admin/v1/account/users", "iam:ListUsers", Deferral.ACCOUNT)
+async def _users(context: ServiceContext, request: Request) -> Response:
+    account_id = requester_of(request).account_id
+    authorize_action(access_to(request, "iam:ListUsers"), f"arn:aws:iam::{account_id}:user/")
+    users, after = await search_iam_users(context, account_id, page_query(request))
+    summaries = [
+        {
+            "name": user.iam.name,
+            "path": user.iam.path,
+            "arn": arn_of_user(user),
+            "disabled": user.is_disabled,
+            "created": format_iso8601(physical_ms_of(user.created_hlc)),
         }
-        for action, fields in fields_by_action.items():
-            summary |= fields if is_permitted(request, bucket, action) else dict.fromkeys(fields)
-        return summary
-
-    async def _features(self, request: Request) -> Response:
-        settings, encryption = self._context.settings, self._context.encryption
-        owner_id, keys = requester_of(request).canonical_id, encryption.key_service
-        with self._context.index.snapshot() as snapshot:
-            notification_targets = usable_targets(settings, snapshot, owner_id)
-            replication_targets = [
-                target
-                for target in sorted(settings.replication_targets)
-                if may_use_target(settings, snapshot, target, owner_id)
-            ]
-        return json_response(
-            {
-                "region": settings.region,
-                "storage_classes": sorted(STORAGE_CLASSES | settings.archive_classes),
-                "transition_classes": [*filter(settings.offers_storage_class, CLASSES_BY_COLDNESS)],
-                "encryption": {
-                    "available": encryption.ring is not None,
-                    "on_by_default": encryption.is_enabled,
-                    "kms_keys": [] if keys is None else keys.key_ids,
-                },
-                "replication_targets": replication_targets,
-                "notification_targets": [target.arn for target in notification_targets],
-            }
-        )
-
-    async def _users(self, request: Request) -> Response:
-        account_id = requester_of(request).account_id
-        authorize_action(access_to(request, "iam:ListUsers"), f"arn:aws:iam::{account_id}:user/")
-        users, after = await search_iam_users(self._context, account_id, page_query(request))
-        summaries = [
-            {
-                "name": user.iam.name,
-                "path": user.iam.path,
-                "arn": arn_of_user(user),
-                "disabled": user.is_disabled,
-                "created": format_iso8601(physical_ms_of(user.created_hlc)),
-            }
-            for user in users
-            if user.iam is not None
-        ]
-        return json_response({"users": summaries, "next": after})
+        for user in users
+        if user.iam is not None
+    ]
+    return json_response({"users": summaries, "next": after})

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.service.authorization.decision import decide
 from rucket.service.s3.buckets import head_bucket
-from rucket.wire.admin.required_actions import REQUEST
+from rucket.wire.admin.routing import REQUEST
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:

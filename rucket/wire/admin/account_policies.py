@@ -19,6 +19,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.wire.admin.account_access import access_to, is_permitted, permitted_bucket, requester_of
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.policy_simulation import Simulation, simulate
+from rucket.wire.admin.routing import NO_ACTION, Deferral, RouteTable
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
     from rucket.policy.bucket_policy import BucketPolicy
     from rucket.service.context import ServiceContext
+
+routes: Final = RouteTable()
 
 _S3_ACTIONS: Final = frozenset(map(str.lower, IDENTITY_ACTIONS))
 _WARNINGS_MAX: Final = 20
@@ -39,77 +42,72 @@ class PolicyCheck(msgspec.Struct, forbid_unknown_fields=True):
     bucket: str = ""
 
 
-class AccountPolicies:
-    """The handlers for the policy routes under ``/_admin/v1/account``."""
-
-    def __init__(self, context: ServiceContext) -> None:
-        self._context = context
-
-    async def check(self, request: Request) -> Response:
-        """Validates a policy without storing it or reading any bucket."""
-        payload = decode_document(await request.body(), PolicyCheck)
-        if payload.type not in ("bucket", "identity", "trust"):
-            raise InvalidArgument("The field `type` must be bucket, identity or trust.")
-        if (payload.type == "bucket") != bool(payload.bucket):
-            raise InvalidArgument(
-                "The field `bucket` is required for a bucket policy, and is not allowed for "
-                "other policy types."
-            )
-        try:
-            warnings = self._validate(payload)
-        except MalformedPolicy as error:
-            return json_response({"valid": False, "error": error.message, "warnings": []})
-        return json_response({"valid": True, "error": "", "warnings": warnings})
-
-    def _validate(self, payload: PolicyCheck) -> list[str]:
-        document = payload.policy.encode()
-        if payload.type == "identity":
-            return _unknown_actions(check_identity_policy(document))
-        if payload.type == "trust":
-            check_trust_policy(document)
-            return []
-        policy = check_policy(document, payload.bucket)
-        check_keys_for_version(policy, self._context.index.read(cluster_version))
-        if policy.is_public:
-            return [
-                "This policy makes the bucket public. Anyone can use the access that it allows."
-            ]
-        return []
-
-    async def simulate(self, request: Request) -> Response:
-        """Simulates a request to one of the account's buckets."""
-        payload = decode_document(await request.body(), Simulation)
-        bucket = permitted_bucket(self._context, request, payload.bucket, "s3:GetBucketPolicy")
-        if payload.policy is not None:
-            head_bucket(self._context, access_to(request, "s3:PutBucketPolicy"), bucket.name)
-        if payload.user:
-            payload.user = self._authorize_user(request, payload.user)
-        # The result would otherwise reveal whether the object exists.
-        reads_object = is_permitted(request, bucket, "s3:ListBucket")
-        return json_response(
-            await self._context.index.resolve(
-                simulate, self._context, payload, reads_object=reads_object
-            )
+@routes.add("POST /_admin/v1/account/policy/check", NO_ACTION, Deferral.ACCOUNT)
+async def _check(context: ServiceContext, request: Request) -> Response:
+    """Validates a policy without storing it or reading any bucket."""
+    payload = decode_document(await request.body(), PolicyCheck)
+    if payload.type not in ("bucket", "identity", "trust"):
+        raise InvalidArgument("The field `type` must be bucket, identity or trust.")
+    if (payload.type == "bucket") != bool(payload.bucket):
+        raise InvalidArgument(
+            "The field `bucket` is required for a bucket policy, and is not allowed for "
+            "other policy types."
         )
+    try:
+        warnings = _validate(context, payload)
+    except MalformedPolicy as error:
+        return json_response({"valid": False, "error": error.message, "warnings": []})
+    return json_response({"valid": True, "error": "", "warnings": warnings})
 
-    def _authorize_user(self, request: Request, name: str) -> str:
-        """Returns the full name of a user in the requester's account."""
-        account_id = requester_of(request).account_id
-        access = access_to(request, "iam:SimulatePrincipalPolicy")
-        for full_name in (f"{account_id}/{name}", name):
-            user = find_requester(self._context, full_name)
-            if user is not None and user.account_id == account_id:
-                resource = user.arn if user.identity else user.caller_arn
-                if user.user_id != access.requester.user_id:
-                    tags = {
-                        f"{prefix}/{key}": value
-                        for prefix in ("aws:ResourceTag", "iam:ResourceTag")
-                        for key, value in user.tags
-                    }
-                    authorize_action(access.with_values(tags), resource)
-                return full_name
-        authorize_action(access, f"arn:aws:iam::{account_id}:user/{name}")
-        raise NoSuchUser(f"Your account has no user named {name}.")
+
+def _validate(context: ServiceContext, payload: PolicyCheck) -> list[str]:
+    document = payload.policy.encode()
+    if payload.type == "identity":
+        return _unknown_actions(check_identity_policy(document))
+    if payload.type == "trust":
+        check_trust_policy(document)
+        return []
+    policy = check_policy(document, payload.bucket)
+    check_keys_for_version(policy, context.index.read(cluster_version))
+    if policy.is_public:
+        return ["This policy makes the bucket public. Anyone can use the access that it allows."]
+    return []
+
+
+@routes.add("POST /_admin/v1/account/policy/simulate", "s3:GetBucketPolicy", Deferral.ACCOUNT)
+async def _simulate(context: ServiceContext, request: Request) -> Response:
+    """Simulates a request to one of the account's buckets."""
+    payload = decode_document(await request.body(), Simulation)
+    bucket = permitted_bucket(context, request, payload.bucket, "s3:GetBucketPolicy")
+    if payload.policy is not None:
+        head_bucket(context, access_to(request, "s3:PutBucketPolicy"), bucket.name)
+    if payload.user:
+        payload.user = _authorize_user(context, request, payload.user)
+    # The result would otherwise reveal whether the object exists.
+    reads_object = is_permitted(request, bucket, "s3:ListBucket")
+    return json_response(
+        await context.index.resolve(simulate, context, payload, reads_object=reads_object)
+    )
+
+
+def _authorize_user(context: ServiceContext, request: Request, name: str) -> str:
+    """Returns the full name of a user in the requester's account."""
+    account_id = requester_of(request).account_id
+    access = access_to(request, "iam:SimulatePrincipalPolicy")
+    for full_name in (f"{account_id}/{name}", name):
+        user = find_requester(context, full_name)
+        if user is not None and user.account_id == account_id:
+            resource = user.arn if user.identity else user.caller_arn
+            if user.user_id != access.requester.user_id:
+                tags = {
+                    f"{prefix}/{key}": value
+                    for prefix in ("aws:ResourceTag", "iam:ResourceTag")
+                    for key, value in user.tags
+                }
+                authorize_action(access.with_values(tags), resource)
+            return full_name
+    authorize_action(access, f"arn:aws:iam::{account_id}:user/{name}")
+    raise NoSuchUser(f"Your account has no user named {name}.")
 
 
 def _unknown_actions(policy: BucketPolicy) -> list[str]:

@@ -13,12 +13,11 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from starlette.applications import Starlette
 from starlette.responses import Response
-from starlette.routing import Route
 
 from rucket.model.errors import InvalidArgument, MethodNotAllowed, NoSuchUser, S3Error
 from rucket.ports.jobs import JobName
@@ -46,18 +45,22 @@ from rucket.service.bucket_replication.administration import (
 )
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest, UserView
-from rucket.wire.admin import sessions
-from rucket.wire.admin.account import AccountApi
-from rucket.wire.admin.compatibility import compatibility_route
+from rucket.wire.admin import (
+    account,
+    account_policies,
+    compatibility,
+    events,
+    geo,
+    monitoring,
+    quotas,
+    service_keys,
+    sessions,
+    user_status,
+)
 from rucket.wire.admin.documents import JSON, decode_document, json_response
-from rucket.wire.admin.events import EventAdmin
-from rucket.wire.admin.geo import GeoAdmin
-from rucket.wire.admin.monitoring import MonitoringAdmin
 from rucket.wire.admin.paging import page_query
 from rucket.wire.admin.policy_simulation import Simulation, simulate
-from rucket.wire.admin.quotas import QuotaAdmin
-from rucket.wire.admin.required_actions import ACCESS, authorize_document, authorize_route
-from rucket.wire.admin.service_keys import ServiceKeyAdmin
+from rucket.wire.admin.routing import ACCESS, RouteTable, authorize_document, authorize_route
 from rucket.wire.s3.protocol.error_document import message_of, status_of
 from rucket.wire.s3.protocol.operation import S3Response
 
@@ -68,6 +71,8 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import NodeWork
     from rucket.service.context import GatewayContext
     from rucket.wire.s3.protocol.operation import S3Request
+
+routes: Final = RouteTable()
 
 ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})
 """The first path segments of the admin API. They appear where a bucket name would, but they are not
@@ -80,7 +85,6 @@ when the cluster is unavailable.
 """
 
 BODY_SIZE_BYTES_MAX = 64 * 1024
-_PREFIX = "/_admin/v1"
 
 
 class _CreateUser(msgspec.Struct, forbid_unknown_fields=True):
@@ -127,347 +131,364 @@ class _RetryReplication(msgspec.Struct, forbid_unknown_fields=True):
     all: bool = False
 
 
+@routes.add("GET /_admin/v1/info", "admin:GetServerInfo")
+async def _info(context: GatewayContext, _request: Request) -> Response:
+    settings = context.settings
+    started_at = datetime.fromtimestamp(settings.started_at_ms / 1000, UTC)
+    return json_response(
+        {
+            "version": settings.version,
+            "region": settings.region,
+            "node_id": settings.node_id,
+            "started_at": started_at.isoformat(timespec="milliseconds"),
+        }
+    )
+
+
+@routes.add("GET /_cluster/status", "admin:GetClusterStatus")
+async def _cluster_status(context: GatewayContext, _request: Request) -> Response:
+    return json_response(await cluster_administration.get_cluster_view(context))
+
+
+@routes.add("GET /_cluster/nodes", "admin:ListNodes")
+@routes.add("POST /_cluster/nodes", "admin:AddNode")
+async def _nodes(context: GatewayContext, request: Request) -> Response:
+    if request.method == "GET":
+        nodes = await cluster_administration.list_nodes(context)
+        placement = cluster_administration.get_placement(context)
+        node_objects = [
+            {**msgspec.structs.asdict(node), "left": _backlog_object(node.work)} for node in nodes
+        ]
+        return json_response(
+            {
+                "nodes": node_objects,
+                "placement": placement,
+                "tolerance": await current_tolerance(context),
+            }
+        )
+    payload = decode_document(await request.body(), _AddNode)
+    change = await cluster_administration.add_node(
+        context,
+        payload.name,
+        payload.address,
+        may_vote=payload.may_vote,
+        is_planned=payload.dry_run,
+    )
+    return json_response(change, status=200 if payload.dry_run else 201)
+
+
+@routes.add("DELETE /_cluster/nodes/{name}", "admin:RemoveNode")
+async def _node(context: GatewayContext, request: Request) -> Response:
+    change = await cluster_administration.remove_node(
+        context,
+        request.path_params["name"],
+        is_lost=_flag(request, "force"),
+        is_planned=_flag(request, "dry_run"),
+    )
+    return json_response(change)
+
+
+@routes.add("GET /_cluster/upgrade", "admin:GetUpgradeStatus")
+@routes.add("POST /_cluster/upgrade", "admin:FinishUpgrade")
+async def _upgrade(context: GatewayContext, request: Request) -> Response:
+    """Reports the state of the upgrade to this release. A POST finalizes the upgrade."""
+    operation = get_upgrade if request.method == "GET" else finish_upgrade
+    return json_response(await operation(context))
+
+
+@routes.add("POST /_cluster/nodes/{name}/maintenance", "admin:SetNodeMaintenance")
+async def _maintenance(context: GatewayContext, request: Request) -> Response:
+    name = request.path_params["name"]
+    payload = decode_document(await request.body(), _Maintenance)
+    until_ms = await cluster_administration.announce_maintenance(context, name, payload.duration_s)
+    return json_response({"name": name, "maintenance_until_ms": until_ms})
+
+
+@routes.add("GET /_cluster/objects", "admin:GetObjectLocation")
+async def _object(context: GatewayContext, request: Request) -> Response:
+    """Locates an object. The key is a query parameter because it can contain any character."""
+    query = request.query_params
+    if not (query.get("bucket") and query.get("key")):
+        raise InvalidArgument("The bucket and key parameters are required.")
+    location = await locate_object(context, query["bucket"], query["key"], query.get("version_id"))
+    return json_response(location)
+
+
+@routes.add("GET /_cluster/rebalance", "admin:GetRebalanceStatus")
+@routes.add("POST /_cluster/rebalance", "admin:PauseRebalance")
+async def _rebalance(context: GatewayContext, request: Request) -> Response:
+    if request.method == "GET":
+        rebalance = await cluster_administration.get_rebalance(context)
+    else:
+        payload = decode_document(await request.body(), _SetPaused)
+        rebalance = await cluster_administration.pause_rebalance(context, is_paused=payload.paused)
+    backlogs = {
+        name: _backlog_object(work, is_counting=name in rebalance.counting)
+        for name, work in rebalance.nodes.items()
+    }
+    return json_response({**msgspec.structs.asdict(rebalance), "left": backlogs})
+
+
+@routes.add("GET /_cluster/ok-to-stop", "admin:CheckOkToStop")
+async def _ok_to_stop(context: GatewayContext, request: Request) -> Response:
+    return await _check_nodes(context, request, Check.STOP)
+
+
+@routes.add("GET /_cluster/safe-to-destroy", "admin:CheckSafeToDestroy")
+async def _safe_to_destroy(context: GatewayContext, request: Request) -> Response:
+    check = Check.DESTROY_STRICTLY if _flag(request, "strict") else Check.DESTROY
+    return await _check_nodes(context, request, check)
+
+
+async def _check_nodes(context: GatewayContext, request: Request, check: Check) -> Response:
+    cluster_administration.cluster_of(context)
+    names = ",".join(request.query_params.getlist("nodes")).split(",")
+    if not all(names):
+        raise InvalidArgument("Specify the nodes to check, for example ?nodes=node-1,node-2.")
+    return json_response(await check_targets(context, names, check))
+
+
+@routes.add("GET /_cluster/layout", "admin:GetLayoutPlan")
+async def _layout(context: GatewayContext, request: Request) -> Response:
+    unit = request.query_params.get("fragments_per", "")
+    return json_response(await plan_layout(context, unit))
+
+
+@routes.add("GET /_cluster/lost-objects", "admin:ListLostObjects")
+async def _lost_objects(context: GatewayContext, request: Request) -> Response:
+    cluster_administration.cluster_of(context)
+    try:
+        start = bytes.fromhex(request.query_params.get("after", ""))
+    except ValueError as error:
+        raise InvalidArgument(
+            "The parameter `after` is invalid. Use the `next` value from the previous response."
+        ) from error
+    return json_response(await find_lost_objects(context, start))
+
+
+@routes.add("GET /_admin/v1/buckets", "admin:ListBuckets")
+async def _buckets(context: GatewayContext, request: Request) -> Response:
+    buckets, after = bucket_administration.list_buckets(
+        context, request.query_params.get("after", "")
+    )
+    return json_response({"buckets": buckets, "next": after})
+
+
+@routes.add("PUT /_admin/v1/buckets/{name}/owner", "admin:ChangeBucketOwner")
+async def _change_bucket_owner(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), _ChangeBucketOwner)
+    name = request.path_params["name"]
+    return json_response(await bucket_administration.transfer_bucket(context, name, payload.user))
+
+
+@routes.add("POST /_admin/v1/buckets/{name}/ignore-acls", "admin:IgnoreBucketAcls")
+async def _ignore_acls(context: GatewayContext, request: Request) -> Response:
+    name = request.path_params["name"]
+    return json_response(await bucket_administration.ignore_acls(context, name))
+
+
+@routes.add("GET /_admin/v1/devices", "admin:ListDevices")
+async def _devices(context: GatewayContext, _request: Request) -> Response:
+    if context.settings.is_machine_node:
+        return json_response(await list_machine_devices(context))
+    return json_response({"devices": await device_administration.list_devices(context)})
+
+
+@routes.add("DELETE /_admin/v1/devices/{number:int}", "admin:ForgetDevice")
+async def _device(context: GatewayContext, request: Request) -> Response:
+    await device_administration.forget_device(context, request.path_params["number"])
+    return Response(status_code=204)
+
+
+@routes.add("POST /_admin/v1/devices/{number:int}/replace", "admin:ForgetDevice")
+async def _replace(context: GatewayContext, request: Request) -> Response:
+    await device_administration.replace_device(context, request.path_params["number"])
+    return Response(status_code=204)
+
+
+@routes.add("GET /_admin/v1/devices/{number:int}/losses", "admin:ListDeviceLosses")
+async def _losses(context: GatewayContext, request: Request) -> Response:
+    losses = await device_administration.find_losses(
+        context, request.path_params["number"], request.query_params.get("after", "")
+    )
+    if losses is None:
+        return json_response({"objects": [], "next": "", "others_have_copies": True})
+    return json_response(
+        {"objects": losses.objects, "next": losses.next, "others_have_copies": False}
+    )
+
+
+@routes.add("GET /_admin/v1/master-keys", "admin:ListMasterKeys")
+async def _master_keys(context: GatewayContext, _request: Request) -> Response:
+    return json_response(await master_keys.list_master_keys(context))
+
+
+@routes.add("GET /_admin/v1/jobs", "admin:ListJobs")
+async def _jobs(context: GatewayContext, _request: Request) -> Response:
+    return json_response(await job_administration.list_jobs(context))
+
+
+@routes.add("POST /_admin/v1/jobs/{name}", "admin:PauseJob")
+async def _job(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), _SetPaused)
+    name = request.path_params["name"]
+    if payload.paused and name == JobName.AUDIT:
+        pausing = msgspec.structs.replace(request.scope[ACCESS], action=PAUSE_AUDIT_LOG)
+        authorize_admin_action(context.settings, pausing)
+    return json_response(
+        await job_administration.set_job_paused(context, name, is_paused=payload.paused)
+    )
+
+
+@routes.add("POST /_admin/v1/jobs/{name}/start", "admin:StartJob")
+async def _start_job(context: GatewayContext, request: Request) -> Response:
+    await job_administration.run_job(context, request.path_params["name"])
+    return Response(status_code=202)
+
+
+@routes.add("POST /_admin/v1/policy/simulate", "admin:SimulatePolicy")
+async def _simulate(context: GatewayContext, request: Request) -> Response:
+    return json_response(
+        await context.index.resolve(
+            simulate, context, decode_document(await request.body(), Simulation)
+        )
+    )
+
+
+@routes.add("GET /_admin/v1/replication/{bucket}", "admin:GetReplicationStatus")
+async def _replication(context: GatewayContext, request: Request) -> Response:
+    return json_response(
+        {"targets": get_replication_status(context, request.path_params["bucket"])}
+    )
+
+
+@routes.add("POST /_admin/v1/replication/{bucket}/retry", "admin:RetryReplication")
+async def _retry_replication(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body() or b"{}", _RetryReplication)
+    bucket = request.path_params["bucket"]
+    targets = await retry_replication(context, bucket, compares_all=payload.all)
+    return json_response({"targets": targets})
+
+
+@routes.add("GET /_admin/v1/users", "admin:ListUsers")
+async def _users(context: GatewayContext, request: Request) -> Response:
+    if request.query_params.keys() & {"search", "after", "limit"}:
+        return await _page_of_users(context, request)
+    views = await user_administration.list_users(context)
+    return json_response({"users": [_user_object(view) for view in views]})
+
+
+async def _page_of_users(context: GatewayContext, request: Request) -> Response:
+    names, after = await search_account_names(context, page_query(request))
+    users = []
+    for name in names:
+        with suppress(NoSuchUser):  # The user was deleted during the search.
+            users.append(_user_object(user_administration.get_user(context, name)))
+    return json_response({"users": users, "next": after})
+
+
+@routes.add("POST /_admin/v1/users", "admin:CreateUser")
+async def _create_user(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), _CreateUser)
+    access_key: NewAccessKey | None = None
+    if payload.create_access_key:
+        access_key = user_administration.new_access_key(
+            context, payload.access_key_id, payload.secret_access_key
+        )
+    elif payload.access_key_id or payload.secret_access_key:
+        raise InvalidArgument(
+            "The request specifies an access key, but create_access_key is false."
+        )
+    view = await user_administration.create_user(
+        context,
+        UserRequest(payload.name, payload.canonical_id, payload.display_name, payload.email),
+        access_key,
+    )
+    return json_response({**_user_object(view), **_access_key_object(access_key)}, status=201)
+
+
+@routes.add("GET /_admin/v1/users/{name}", "admin:GetUser")
+@routes.add("PATCH /_admin/v1/users/{name}", "admin:UpdateUser")
+@routes.add("DELETE /_admin/v1/users/{name}", "admin:DeleteUser")
+async def _user(context: GatewayContext, request: Request) -> Response:
+    name = request.path_params["name"]
+    if request.method == "DELETE":
+        await user_administration.delete_user(context, name)
+        return Response(status_code=204)
+    if request.method == "PATCH":
+        payload = decode_document(await request.body(), _UpdateUser)
+        view = await user_administration.update_user(
+            context,
+            name,
+            payload.display_name,
+            payload.email,
+            is_disabled=payload.disabled,
+        )
+        return json_response(_user_object(view))
+    return json_response(_user_object(user_administration.get_user(context, name)))
+
+
+@routes.add("GET /_admin/v1/users/{name}/access-keys", "admin:ListAccessKeys")
+@routes.add("POST /_admin/v1/users/{name}/access-keys", "admin:CreateAccessKey")
+async def _access_keys(context: GatewayContext, request: Request) -> Response:
+    name = request.path_params["name"]
+    if request.method == "POST":
+        payload = decode_document(await request.body() or b"{}", _CreateAccessKey)
+        access_key = user_administration.new_access_key(
+            context, payload.access_key_id, payload.secret_access_key
+        )
+        await user_administration.create_access_key(context, name, access_key)
+        return json_response(_access_key_object(access_key), status=201)
+    view = user_administration.get_user(context, name)
+    return json_response({"access_keys": _user_object(view)["access_keys"]})
+
+
+@routes.add("DELETE /_admin/v1/users/{name}/access-keys/{access_key_id}", "admin:DeleteAccessKey")
+async def _access_key(context: GatewayContext, request: Request) -> Response:
+    await user_administration.delete_access_key(
+        context, request.path_params["name"], request.path_params["access_key_id"]
+    )
+    return Response(status_code=204)
+
+
+ROUTES: Final = (
+    *routes,
+    *account.routes,
+    *account_policies.routes,
+    *compatibility.routes,
+    *events.routes,
+    *geo.routes,
+    *monitoring.routes,
+    *quotas.routes,
+    *service_keys.routes,
+    *sessions.routes,
+    *user_status.routes,
+)
+REQUIRED_ACTIONS: Final = {f"{each.method} {each.path_format}": each.action for each in ROUTES}
+"""The action that each route declares, keyed by method and path template."""
+
+
 class AdminApi:
     """Routes admin requests to their handlers."""
 
     def __init__(self, context: GatewayContext) -> None:
         self._context = context
         self._application = Starlette(
-            routes=[
-                Route(f"{_PREFIX}/info", self._info, methods=["GET"]),
-                Route(CLUSTER_STATUS_PATH.decode(), self._cluster_status, methods=["GET"]),
-                Route("/_cluster/nodes", self._nodes, methods=["GET", "POST"]),
-                Route("/_cluster/nodes/{name}", self._node, methods=["DELETE"]),
-                Route("/_cluster/nodes/{name}/maintenance", self._maintenance, methods=["POST"]),
-                Route("/_cluster/upgrade", self._upgrade, methods=["GET", "POST"]),
-                Route("/_cluster/rebalance", self._rebalance, methods=["GET", "POST"]),
-                Route("/_cluster/objects", self._object, methods=["GET"]),
-                Route("/_cluster/ok-to-stop", self._ok_to_stop, methods=["GET"]),
-                Route("/_cluster/safe-to-destroy", self._safe_to_destroy, methods=["GET"]),
-                Route("/_cluster/lost-objects", self._lost_objects, methods=["GET"]),
-                Route("/_cluster/layout", self._layout, methods=["GET"]),
-                *AccountApi(context).routes(),
-                *EventAdmin(context).routes(),
-                *GeoAdmin(context).routes(),
-                *MonitoringAdmin(context).routes(),
-                *ServiceKeyAdmin(context).routes(),
-                *QuotaAdmin(context).routes(),
-                Route(f"{_PREFIX}/buckets", self._buckets, methods=["GET"]),
-                Route(
-                    f"{_PREFIX}/buckets/{{name}}/owner", self._change_bucket_owner, methods=["PUT"]
-                ),
-                Route(
-                    f"{_PREFIX}/buckets/{{name}}/ignore-acls", self._ignore_acls, methods=["POST"]
-                ),
-                compatibility_route(context),
-                Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
-                Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
-                Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),
-                Route(f"{_PREFIX}/devices/{{number:int}}/replace", self._replace, methods=["POST"]),
-                Route(f"{_PREFIX}/master-keys", self._master_keys, methods=["GET"]),
-                Route(f"{_PREFIX}/jobs", self._jobs, methods=["GET"]),
-                Route(f"{_PREFIX}/jobs/{{name}}", self._job, methods=["POST"]),
-                Route(f"{_PREFIX}/jobs/{{name}}/start", self._start_job, methods=["POST"]),
-                Route(f"{_PREFIX}/policy/simulate", self._simulate, methods=["POST"]),
-                Route(f"{_PREFIX}/replication/{{bucket}}", self._replication, methods=["GET"]),
-                Route(
-                    f"{_PREFIX}/replication/{{bucket}}/retry",
-                    self._retry_replication,
-                    methods=["POST"],
-                ),
-                Route(f"{_PREFIX}/sessions/revoke", self._revoke_sessions, methods=["POST"]),
-                Route(f"{_PREFIX}/users", self._users, methods=["GET", "POST"]),
-                Route(f"{_PREFIX}/users/{{name}}", self._user, methods=["GET", "PATCH", "DELETE"]),
-                Route(
-                    f"{_PREFIX}/users/{{name}}/access-keys",
-                    self._access_keys,
-                    methods=["GET", "POST"],
-                ),
-                Route(
-                    f"{_PREFIX}/users/{{name}}/access-keys/{{access_key_id}}",
-                    self._access_key,
-                    methods=["DELETE"],
-                ),
-            ],
+            routes=ROUTES,
             exception_handlers={S3Error: _render_error, 404: _no_such_path, 405: _wrong_method},
         )
+        self._application.state.context = context
 
     def authorize(self, scope: Scope, request: S3Request) -> None:
         """See `authorize_route`."""
-        authorize_route(self._context.settings, self._application.routes, scope, request)
+        authorize_route(self._context.settings, ROUTES, scope, request)
 
     async def handle(self, scope: Scope, body: bytes) -> S3Response:
         """Executes a request that has passed `authorize`."""
-        authorize_document(self._context.settings, scope, body)
+        authorize_document(self._context.settings, ROUTES, scope, body)
         exchange = _InProcessCall(body)
         await self._application(dict(scope), exchange.receive, exchange.send)
         return exchange.response
-
-    async def _info(self, _request: Request) -> Response:
-        settings = self._context.settings
-        started_at = datetime.fromtimestamp(settings.started_at_ms / 1000, UTC)
-        return json_response(
-            {
-                "version": settings.version,
-                "region": settings.region,
-                "node_id": settings.node_id,
-                "started_at": started_at.isoformat(timespec="milliseconds"),
-            }
-        )
-
-    async def _revoke_sessions(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), sessions.Revocation)
-        await sessions.revoke(self._context, payload)
-        return json_response({"revoked": payload})
-
-    async def _cluster_status(self, _request: Request) -> Response:
-        return json_response(await cluster_administration.get_cluster_view(self._context))
-
-    async def _nodes(self, request: Request) -> Response:
-        if request.method == "GET":
-            nodes = await cluster_administration.list_nodes(self._context)
-            placement = cluster_administration.get_placement(self._context)
-            node_objects = [
-                {**msgspec.structs.asdict(node), "left": _backlog_object(node.work)}
-                for node in nodes
-            ]
-            return json_response(
-                {
-                    "nodes": node_objects,
-                    "placement": placement,
-                    "tolerance": await current_tolerance(self._context),
-                }
-            )
-        payload = decode_document(await request.body(), _AddNode)
-        change = await cluster_administration.add_node(
-            self._context,
-            payload.name,
-            payload.address,
-            may_vote=payload.may_vote,
-            is_planned=payload.dry_run,
-        )
-        return json_response(change, status=200 if payload.dry_run else 201)
-
-    async def _node(self, request: Request) -> Response:
-        change = await cluster_administration.remove_node(
-            self._context,
-            request.path_params["name"],
-            is_lost=_flag(request, "force"),
-            is_planned=_flag(request, "dry_run"),
-        )
-        return json_response(change)
-
-    async def _upgrade(self, request: Request) -> Response:
-        """Reports the state of the upgrade to this release. A POST finalizes the upgrade."""
-        operation = get_upgrade if request.method == "GET" else finish_upgrade
-        return json_response(await operation(self._context))
-
-    async def _maintenance(self, request: Request) -> Response:
-        name = request.path_params["name"]
-        payload = decode_document(await request.body(), _Maintenance)
-        until_ms = await cluster_administration.announce_maintenance(
-            self._context, name, payload.duration_s
-        )
-        return json_response({"name": name, "maintenance_until_ms": until_ms})
-
-    async def _object(self, request: Request) -> Response:
-        """Locates an object. The key is a query parameter because it can contain any character."""
-        query = request.query_params
-        if not (query.get("bucket") and query.get("key")):
-            raise InvalidArgument("The bucket and key parameters are required.")
-        location = await locate_object(
-            self._context, query["bucket"], query["key"], query.get("version_id")
-        )
-        return json_response(location)
-
-    async def _rebalance(self, request: Request) -> Response:
-        if request.method == "GET":
-            rebalance = await cluster_administration.get_rebalance(self._context)
-        else:
-            payload = decode_document(await request.body(), _SetPaused)
-            rebalance = await cluster_administration.pause_rebalance(
-                self._context, is_paused=payload.paused
-            )
-        backlogs = {
-            name: _backlog_object(work, is_counting=name in rebalance.counting)
-            for name, work in rebalance.nodes.items()
-        }
-        return json_response({**msgspec.structs.asdict(rebalance), "left": backlogs})
-
-    async def _ok_to_stop(self, request: Request) -> Response:
-        return await self._check_nodes(request, Check.STOP)
-
-    async def _safe_to_destroy(self, request: Request) -> Response:
-        check = Check.DESTROY_STRICTLY if _flag(request, "strict") else Check.DESTROY
-        return await self._check_nodes(request, check)
-
-    async def _check_nodes(self, request: Request, check: Check) -> Response:
-        cluster_administration.cluster_of(self._context)
-        names = ",".join(request.query_params.getlist("nodes")).split(",")
-        if not all(names):
-            raise InvalidArgument("Specify the nodes to check, for example ?nodes=node-1,node-2.")
-        return json_response(await check_targets(self._context, names, check))
-
-    async def _layout(self, request: Request) -> Response:
-        unit = request.query_params.get("fragments_per", "")
-        return json_response(await plan_layout(self._context, unit))
-
-    async def _lost_objects(self, request: Request) -> Response:
-        cluster_administration.cluster_of(self._context)
-        try:
-            start = bytes.fromhex(request.query_params.get("after", ""))
-        except ValueError as error:
-            raise InvalidArgument(
-                "The parameter `after` is invalid. Use the `next` value from the previous response."
-            ) from error
-        return json_response(await find_lost_objects(self._context, start))
-
-    async def _buckets(self, request: Request) -> Response:
-        buckets, after = bucket_administration.list_buckets(
-            self._context, request.query_params.get("after", "")
-        )
-        return json_response({"buckets": buckets, "next": after})
-
-    async def _change_bucket_owner(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), _ChangeBucketOwner)
-        name = request.path_params["name"]
-        return json_response(
-            await bucket_administration.transfer_bucket(self._context, name, payload.user)
-        )
-
-    async def _ignore_acls(self, request: Request) -> Response:
-        name = request.path_params["name"]
-        return json_response(await bucket_administration.ignore_acls(self._context, name))
-
-    async def _devices(self, _request: Request) -> Response:
-        if self._context.settings.is_machine_node:
-            return json_response(await list_machine_devices(self._context))
-        return json_response({"devices": await device_administration.list_devices(self._context)})
-
-    async def _device(self, request: Request) -> Response:
-        await device_administration.forget_device(self._context, request.path_params["number"])
-        return Response(status_code=204)
-
-    async def _replace(self, request: Request) -> Response:
-        await device_administration.replace_device(self._context, request.path_params["number"])
-        return Response(status_code=204)
-
-    async def _losses(self, request: Request) -> Response:
-        losses = await device_administration.find_losses(
-            self._context, request.path_params["number"], request.query_params.get("after", "")
-        )
-        if losses is None:
-            return json_response({"objects": [], "next": "", "others_have_copies": True})
-        return json_response(
-            {"objects": losses.objects, "next": losses.next, "others_have_copies": False}
-        )
-
-    async def _master_keys(self, _request: Request) -> Response:
-        return json_response(await master_keys.list_master_keys(self._context))
-
-    async def _jobs(self, _request: Request) -> Response:
-        return json_response(await job_administration.list_jobs(self._context))
-
-    async def _job(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), _SetPaused)
-        name = request.path_params["name"]
-        if payload.paused and name == JobName.AUDIT:
-            pausing = msgspec.structs.replace(request.scope[ACCESS], action=PAUSE_AUDIT_LOG)
-            authorize_admin_action(self._context.settings, pausing)
-        return json_response(
-            await job_administration.set_job_paused(self._context, name, is_paused=payload.paused)
-        )
-
-    async def _start_job(self, request: Request) -> Response:
-        await job_administration.run_job(self._context, request.path_params["name"])
-        return Response(status_code=202)
-
-    async def _simulate(self, request: Request) -> Response:
-        return json_response(
-            await self._context.index.resolve(
-                simulate, self._context, decode_document(await request.body(), Simulation)
-            )
-        )
-
-    async def _replication(self, request: Request) -> Response:
-        return json_response(
-            {"targets": get_replication_status(self._context, request.path_params["bucket"])}
-        )
-
-    async def _retry_replication(self, request: Request) -> Response:
-        payload = decode_document(await request.body() or b"{}", _RetryReplication)
-        bucket = request.path_params["bucket"]
-        targets = await retry_replication(self._context, bucket, compares_all=payload.all)
-        return json_response({"targets": targets})
-
-    async def _users(self, request: Request) -> Response:
-        if request.method == "POST":
-            return await self._create_user(request)
-        if request.query_params.keys() & {"search", "after", "limit"}:
-            return await self._page_of_users(request)
-        views = await user_administration.list_users(self._context)
-        return json_response({"users": [_user_object(view) for view in views]})
-
-    async def _page_of_users(self, request: Request) -> Response:
-        names, after = await search_account_names(self._context, page_query(request))
-        users = []
-        for name in names:
-            with suppress(NoSuchUser):  # The user was deleted during the search.
-                users.append(_user_object(user_administration.get_user(self._context, name)))
-        return json_response({"users": users, "next": after})
-
-    async def _create_user(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), _CreateUser)
-        access_key: NewAccessKey | None = None
-        if payload.create_access_key:
-            access_key = user_administration.new_access_key(
-                self._context, payload.access_key_id, payload.secret_access_key
-            )
-        elif payload.access_key_id or payload.secret_access_key:
-            raise InvalidArgument(
-                "The request specifies an access key, but create_access_key is false."
-            )
-        view = await user_administration.create_user(
-            self._context,
-            UserRequest(payload.name, payload.canonical_id, payload.display_name, payload.email),
-            access_key,
-        )
-        return json_response({**_user_object(view), **_access_key_object(access_key)}, status=201)
-
-    async def _user(self, request: Request) -> Response:
-        name = request.path_params["name"]
-        if request.method == "DELETE":
-            await user_administration.delete_user(self._context, name)
-            return Response(status_code=204)
-        if request.method == "PATCH":
-            payload = decode_document(await request.body(), _UpdateUser)
-            view = await user_administration.update_user(
-                self._context,
-                name,
-                payload.display_name,
-                payload.email,
-                is_disabled=payload.disabled,
-            )
-            return json_response(_user_object(view))
-        return json_response(_user_object(user_administration.get_user(self._context, name)))
-
-    async def _access_keys(self, request: Request) -> Response:
-        name = request.path_params["name"]
-        if request.method == "POST":
-            payload = decode_document(await request.body() or b"{}", _CreateAccessKey)
-            access_key = user_administration.new_access_key(
-                self._context, payload.access_key_id, payload.secret_access_key
-            )
-            await user_administration.create_access_key(self._context, name, access_key)
-            return json_response(_access_key_object(access_key), status=201)
-        view = user_administration.get_user(self._context, name)
-        return json_response({"access_keys": _user_object(view)["access_keys"]})
-
-    async def _access_key(self, request: Request) -> Response:
-        await user_administration.delete_access_key(
-            self._context, request.path_params["name"], request.path_params["access_key_id"]
-        )
-        return Response(status_code=204)
 
 
 def error_response(error: S3Error) -> S3Response:

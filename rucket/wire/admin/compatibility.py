@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import asdict, replace
-from starlette.routing import Route
 
 from rucket.model.buckets.compatibility import compatibility_of
 from rucket.service.admin.bucket_administration import set_compatibility
 from rucket.service.s3.buckets import existing_bucket
 from rucket.wire.admin.documents import decode_document, json_response
+from rucket.wire.admin.routing import RouteTable
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
     from rucket.service.context import ServiceContext
+
+routes: Final = RouteTable()
 
 
 class CompatibilityChange(msgspec.Struct, forbid_unknown_fields=True):
@@ -28,13 +29,9 @@ class CompatibilityChange(msgspec.Struct, forbid_unknown_fields=True):
     expire_uploads: bool | None = None
 
 
-def compatibility_route(context: ServiceContext) -> Route:
-    """Returns the route that shows and changes the behaviors."""
-    path = "/_admin/v1/buckets/{name}/compatibility"
-    return Route(path, partial(_serve, context), methods=["GET", "PATCH"])
-
-
-async def _serve(context: ServiceContext, request: Request) -> Response:
+@routes.add("GET /_admin/v1/buckets/{name}/compatibility", "admin:GetBucketCompatibility")
+@routes.add("PATCH /_admin/v1/buckets/{name}/compatibility", "admin:SetBucketCompatibility")
+async def _compatibility(context: ServiceContext, request: Request) -> Response:
     name = request.path_params["name"]
     bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
     behaviors = compatibility_of(bucket)

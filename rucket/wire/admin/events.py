@@ -7,7 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
-from starlette.routing import Route
 
 from rucket.model.errors import InvalidArgument
 from rucket.model.hlc import physical_ms_of
@@ -18,6 +17,7 @@ from rucket.state.delivery.notifications import notification_of
 from rucket.state.set_aside import Totals, list_events, totals_by_target
 from rucket.wire.admin.documents import decode_document, json_response
 from rucket.wire.admin.paging import page_query
+from rucket.wire.admin.routing import RouteTable
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.state.commands import SetAsideEvent
 
-_PATH: Final = "/_admin/v1/set-aside-events"
+routes: Final = RouteTable()
 
 
 class Selection(msgspec.Struct, forbid_unknown_fields=True):
@@ -37,67 +37,62 @@ class Selection(msgspec.Struct, forbid_unknown_fields=True):
     id: str = ""
 
 
-class EventAdmin:
-    """Serves the routes that list, retry and discard set-aside events."""
+async def _totals(context: ServiceContext) -> dict[str, Totals]:
+    defined = {each.id: Totals() for each in context.settings.notification_targets}
+    return defined | await read_index(context, totals_by_target)
 
-    def __init__(self, context: ServiceContext) -> None:
-        self._context = context
 
-    def routes(self) -> list[Route]:
-        """Returns the routes of this part of the admin API."""
-        return [
-            Route(_PATH, self._targets, methods=["GET"]),
-            Route(f"{_PATH}/{{target}}", self._list, methods=["GET"]),
-            Route(f"{_PATH}/{{target}}/retry", self._retry, methods=["POST"]),
-            Route(f"{_PATH}/{{target}}/discard", self._discard, methods=["POST"]),
-        ]
+async def _target_of(context: ServiceContext, request: Request) -> str:
+    target: str = request.path_params["target"].removeprefix("arn:minio:sqs::")
+    if target not in (known := await _totals(context)):
+        raise InvalidArgument(
+            f"There is no notification target {target!r}. "
+            + (f"Use {' or '.join(known)}." if known else "The settings define no targets.")
+        )
+    return target
 
-    async def _totals(self) -> dict[str, Totals]:
-        defined = {each.id: Totals() for each in self._context.settings.notification_targets}
-        return defined | await read_index(self._context, totals_by_target)
 
-    async def _target_of(self, request: Request) -> str:
-        target: str = request.path_params["target"].removeprefix("arn:minio:sqs::")
-        if target not in (known := await self._totals()):
-            raise InvalidArgument(
-                f"There is no notification target {target!r}. "
-                + (f"Use {' or '.join(known)}." if known else "The settings define no targets.")
-            )
-        return target
+@routes.add("GET /_admin/v1/set-aside-events", "admin:ListSetAsideEvents")
+async def _targets(context: ServiceContext, _request: Request) -> Response:
+    totals = sorted((await _totals(context)).items())
+    targets = [{"target": name, **msgspec.structs.asdict(each)} for name, each in totals]
+    return json_response({"targets": targets})
 
-    async def _targets(self, _request: Request) -> Response:
-        totals = sorted((await self._totals()).items())
-        targets = [{"target": name, **msgspec.structs.asdict(each)} for name, each in totals]
-        return json_response({"targets": targets})
 
-    async def _list(self, request: Request) -> Response:
-        target, page = await self._target_of(request), page_query(request)
-        event_id, _, path = page.after.partition("/")
-        after = EventName(path, _parse_id(event_id)) if page.after else None
-        find = partial(list_events, target=target, limit=page.limit, after=after)
-        events = [_describe(target, each) for each in await read_index(self._context, find)]
-        marker = "{id}/{key}".format_map(events[-1]) if len(events) == page.limit else ""
-        return json_response({"events": events, "next": marker})
+@routes.add("GET /_admin/v1/set-aside-events/{target}", "admin:ListSetAsideEvents")
+async def _list(context: ServiceContext, request: Request) -> Response:
+    target, page = await _target_of(context, request), page_query(request)
+    event_id, _, path = page.after.partition("/")
+    after = EventName(path, _parse_id(event_id)) if page.after else None
+    find = partial(list_events, target=target, limit=page.limit, after=after)
+    events = [_describe(target, each) for each in await read_index(context, find)]
+    marker = "{id}/{key}".format_map(events[-1]) if len(events) == page.limit else ""
+    return json_response({"events": events, "next": marker})
 
-    async def _retry(self, request: Request) -> Response:
-        return await self._update(request, discards=False)
 
-    async def _discard(self, request: Request) -> Response:
-        return await self._update(request, discards=True)
+@routes.add("POST /_admin/v1/set-aside-events/{target}/retry", "admin:RetrySetAsideEvents")
+async def _retry(context: ServiceContext, request: Request) -> Response:
+    return await _update(context, request, discards=False)
 
-    async def _update(self, request: Request, *, discards: bool) -> Response:
-        target = await self._target_of(request)
-        selection = decode_document(await request.body(), Selection)
-        if selection.all == bool(selection.key or selection.id):
-            raise InvalidArgument("Select events either with `all`, or with `key` or `id`.")
-        hlc = _parse_id(selection.id) if selection.id else None
-        count = await update_set_aside(self._context, target, selection.key, hlc, discards=discards)
-        if not count and not selection.all:
-            raise InvalidArgument(
-                f"No set-aside event of {target} matches. It may have been delivered. Run "
-                "`rucket admin event list` to see the current IDs and keys."
-            )
-        return json_response({"count": count})
+
+@routes.add("POST /_admin/v1/set-aside-events/{target}/discard", "admin:DiscardSetAsideEvents")
+async def _discard(context: ServiceContext, request: Request) -> Response:
+    return await _update(context, request, discards=True)
+
+
+async def _update(context: ServiceContext, request: Request, *, discards: bool) -> Response:
+    target = await _target_of(context, request)
+    selection = decode_document(await request.body(), Selection)
+    if selection.all == bool(selection.key or selection.id):
+        raise InvalidArgument("Select events either with `all`, or with `key` or `id`.")
+    hlc = _parse_id(selection.id) if selection.id else None
+    count = await update_set_aside(context, target, selection.key, hlc, discards=discards)
+    if not count and not selection.all:
+        raise InvalidArgument(
+            f"No set-aside event of {target} matches. It may have been delivered. Run "
+            "`rucket admin event list` to see the current IDs and keys."
+        )
+    return json_response({"count": count})
 
 
 def _parse_id(text: str) -> int:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-from starlette.routing import Route
 
 from rucket.service.geo import conflicts
 from rucket.service.geo.comparison import reports
@@ -13,12 +12,15 @@ from rucket.service.geo.membership import joining
 from rucket.service.geo.progress import status
 from rucket.service.geo.requests import bucket_placement
 from rucket.wire.admin.documents import decode_document, json_response
+from rucket.wire.admin.routing import Deferral, RouteTable
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
     from rucket.service.context import GatewayContext
+
+routes: Final = RouteTable()
 
 
 class _Join(msgspec.Struct, forbid_unknown_fields=True):
@@ -31,61 +33,56 @@ class _Restore(msgspec.Struct, forbid_unknown_fields=True):
     id: str
 
 
-class GeoAdmin:
-    """The handlers for the ``/_geo`` routes."""
+@routes.add("GET /_geo/status", "admin:GetRegionStatus")
+async def _status(context: GatewayContext, _request: Request) -> Response:
+    return json_response(await status.view_regions(context))
 
-    def __init__(self, context: GatewayContext) -> None:
-        self._context = context
 
-    def routes(self) -> list[Route]:
-        """Returns the ``/_geo`` routes."""
-        return [
-            Route("/_geo/status", self._status, methods=["GET"]),
-            Route("/_geo/verify", self._comparison, methods=["GET"]),
-            Route("/_geo/verify", self._verify, methods=["POST"]),
-            Route("/_geo/resolve", self._resolve, methods=["POST"]),
-            Route("/_geo/join", self._join, methods=["POST"]),
-            Route("/_geo/conflicts", self._conflicts, methods=["GET"]),
-            Route("/_geo/conflicts/restore", self._restore, methods=["POST"]),
-            Route("/_geo/buckets/{name}", self._bucket, methods=["GET", "PUT"]),
-        ]
+@routes.add("GET /_geo/verify", "admin:GetRegionComparison")
+async def _comparison(context: GatewayContext, request: Request) -> Response:
+    token = request.query_params.get("token")
+    return json_response(reports.view_comparison(context, token))
 
-    async def _status(self, _request: Request) -> Response:
-        return json_response(await status.view_regions(self._context))
 
-    async def _comparison(self, request: Request) -> Response:
-        token = request.query_params.get("token")
-        return json_response(reports.view_comparison(self._context, token))
+@routes.add("POST /_geo/verify", "admin:CompareRegions")
+async def _verify(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body() or b"{}", reports.VerifyRequest)
+    return json_response({"token": await reports.request_comparison(context, payload)})
 
-    async def _verify(self, request: Request) -> Response:
-        payload = decode_document(await request.body() or b"{}", reports.VerifyRequest)
-        return json_response({"token": await reports.request_comparison(self._context, payload)})
 
-    async def _resolve(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), reports.ResolveRequest)
-        return json_response({"token": await reports.request_resolution(self._context, payload)})
+@routes.add("POST /_geo/resolve", "admin:ResolveRegionGaps", Deferral.BUCKET_IN_BODY)
+async def _resolve(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), reports.ResolveRequest)
+    return json_response({"token": await reports.request_resolution(context, payload)})
 
-    async def _join(self, request: Request) -> Response:
-        payload = decode_document(await request.body() or b"{}", _Join)
-        return json_response(await joining.join(self._context, is_planned=payload.dry_run))
 
-    async def _conflicts(self, request: Request) -> Response:
-        parameters = request.query_params
-        bucket, after = parameters.get("bucket", ""), parameters.get("after", "")
-        return json_response(
-            await self._context.index.offload(
-                conflicts.list_conflicts, self._context, bucket, after
-            )
-        )
+@routes.add("POST /_geo/join", "admin:JoinRegions")
+async def _join(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body() or b"{}", _Join)
+    return json_response(await joining.join(context, is_planned=payload.dry_run))
 
-    async def _bucket(self, request: Request) -> Response:
-        name = request.path_params["name"]
-        if request.method == "PUT":
-            payload = decode_document(await request.body(), bucket_placement.PlacementChange)
-            await bucket_placement.set_bucket_placement(self._context, name, payload)
-        return json_response(bucket_placement.view_placement(self._context, name))
 
-    async def _restore(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), _Restore)
-        await conflicts.restore_conflict(self._context, payload.bucket, payload.key, payload.id)
-        return json_response({})
+@routes.add("GET /_geo/conflicts", "admin:ListConflicts")
+async def _conflicts(context: GatewayContext, request: Request) -> Response:
+    parameters = request.query_params
+    bucket, after = parameters.get("bucket", ""), parameters.get("after", "")
+    return json_response(
+        await context.index.offload(conflicts.list_conflicts, context, bucket, after)
+    )
+
+
+@routes.add("GET /_geo/buckets/{name}", "admin:GetBucketPlacement")
+@routes.add("PUT /_geo/buckets/{name}", "admin:SetBucketPlacement")
+async def _bucket(context: GatewayContext, request: Request) -> Response:
+    name = request.path_params["name"]
+    if request.method == "PUT":
+        payload = decode_document(await request.body(), bucket_placement.PlacementChange)
+        await bucket_placement.set_bucket_placement(context, name, payload)
+    return json_response(bucket_placement.view_placement(context, name))
+
+
+@routes.add("POST /_geo/conflicts/restore", "admin:RestoreConflict", Deferral.BUCKET_IN_BODY)
+async def _restore(context: GatewayContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), _Restore)
+    await conflicts.restore_conflict(context, payload.bucket, payload.key, payload.id)
+    return json_response({})

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from msgspec import UNSET, UnsetType
 from starlette.responses import Response
-from starlette.routing import Route
 
 from rucket.model.errors import InvalidArgument, NoSuchAccessKey, NoSuchUser
 from rucket.service.identity import service_keys
@@ -23,8 +22,8 @@ from rucket.service.identity.users import find_requester, has_owner, user_name_o
 from rucket.state.credentials.key_uses import last_use
 from rucket.state.credentials.service_keys import find_service_key
 from rucket.wire.admin.documents import decode_document, json_response
-from rucket.wire.admin.required_actions import ACCESS, SERVICE_KEYS_PATH
-from rucket.wire.http.headers import parse_number
+from rucket.wire.admin.paging import page_query
+from rucket.wire.admin.routing import ACCESS, Deferral, RouteTable
 from rucket.wire.http.timestamps import format_iso8601
 
 if TYPE_CHECKING:
@@ -36,8 +35,9 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
     from rucket.state.credentials.service_keys import ServiceKey
 
-_DEFAULT_LIMIT: Final = 100
-_LIMIT_MAX: Final = 500
+routes: Final = RouteTable()
+
+_KEY_PATH: Final = "/_admin/v1/service-keys/{access_key_id}"
 _MS_PER_S: Final = 1000
 _EXPIRATION_MAX: Final = datetime(9999, 1, 1, tzinfo=UTC)
 
@@ -62,125 +62,106 @@ class NewKey(KeyChange, forbid_unknown_fields=True):
     access_key_id: str = ""
 
 
-class ServiceKeyAdmin:
-    """The handlers for the service key routes."""
+@routes.add("POST /_admin/v1/service-keys", "admin:CreateServiceKey", Deferral.KEY_OWNER)
+async def _create(context: ServiceContext, request: Request) -> Response:
+    payload = decode_document(await request.body(), NewKey)
+    secret = payload.secret_access_key or ""
+    has_custom_credentials = bool(payload.access_key_id or secret)
+    owner = _owner(context, request.scope[ACCESS], payload.user, needs_admin=has_custom_credentials)
+    new_key = new_access_key(context, payload.access_key_id, secret)
+    authorize_key_id(context, request.scope[ACCESS], new_key.access_key_id)
+    is_owner = user_id_of(owner) == user_id_of(request.scope[ACCESS].requester)
+    await service_keys.create_service_key(
+        context, user_id_of(owner), new_key, _properties(payload), is_owner=is_owner
+    )
+    summary = _describe_by_id(context, new_key.access_key_id)
+    return json_response({**summary, "secret_access_key": new_key.secret_access_key}, status=201)
 
-    def __init__(self, context: ServiceContext) -> None:
-        self._context = context
 
-    def routes(self) -> list[Route]:
-        """Returns the service key routes."""
-        key_path = f"{SERVICE_KEYS_PATH}/{{access_key_id}}"
-        routes = [
-            Route(SERVICE_KEYS_PATH, self._keys, methods=["GET", "POST"]),
-            Route(key_path, self._key, methods=["GET", "PATCH", "DELETE"]),
-        ]
-        for route in routes:  # Starlette adds HEAD, which has no action to authorize.
-            route.methods = (route.methods or set()) - {"HEAD"}
-        return routes
+@routes.add("GET /_admin/v1/service-keys", "admin:ListServiceKeys", Deferral.KEY_OWNER)
+async def _list(context: ServiceContext, request: Request) -> Response:
+    query, access, settings = request.query_params, request.scope[ACCESS], context.settings
+    user_id = None
+    if query.get("all") == "true":
+        authorize_key_action(settings, access, None)
+    else:
+        user_id = user_id_of(_owner(context, access, query.get("user", "")))
+    page = page_query(request)
+    with context.index.snapshot() as snapshot:
+        keys, after = service_keys.list_service_keys(snapshot, user_id, page.after, page.limit)
+        owned_keys = [key for key in keys if user_id is None or has_owner(settings, snapshot, key)]
+        summaries = [_describe(context, snapshot, key) for key in owned_keys]
+    return json_response({"service_keys": summaries, "next": after})
 
-    async def _keys(self, request: Request) -> Response:
-        return await self._create(request) if request.method == "POST" else self._list(request)
 
-    async def _create(self, request: Request) -> Response:
-        payload = decode_document(await request.body(), NewKey)
-        secret = payload.secret_access_key or ""
-        has_custom_credentials = bool(payload.access_key_id or secret)
-        owner = self._owner(request.scope[ACCESS], payload.user, needs_admin=has_custom_credentials)
-        new_key = new_access_key(self._context, payload.access_key_id, secret)
-        authorize_key_id(self._context, request.scope[ACCESS], new_key.access_key_id)
-        is_owner = user_id_of(owner) == user_id_of(request.scope[ACCESS].requester)
-        await service_keys.create_service_key(
-            self._context, user_id_of(owner), new_key, _properties(payload), is_owner=is_owner
+@routes.add(f"GET {_KEY_PATH}", "admin:GetServiceKey", Deferral.KEY_OWNER)
+@routes.add(f"PATCH {_KEY_PATH}", "admin:UpdateServiceKey", Deferral.KEY_OWNER)
+@routes.add(f"DELETE {_KEY_PATH}", "admin:DeleteServiceKey", Deferral.KEY_OWNER)
+async def _key(context: ServiceContext, request: Request) -> Response:
+    key_id = request.path_params["access_key_id"]
+    is_update = request.method == "PATCH"
+    payload = decode_document(await request.body(), KeyChange) if is_update else KeyChange()
+    with context.index.snapshot() as snapshot:
+        key = find_service_key(snapshot, key_id)
+        is_owned = key is not None and has_owner(context.settings, snapshot, key)
+    owner = resolve_user(context, key.record.user_id) if key and is_owned else None
+    has_custom_credentials = payload.secret_access_key is not None
+    authorize_key_action(
+        context.settings, request.scope[ACCESS], owner, needs_admin=has_custom_credentials
+    )
+    if key is None:
+        raise _no_such_key()
+    if request.method == "DELETE":
+        await service_keys.delete_service_key(context, key)
+        return Response(status_code=204)
+    if is_update:
+        await change_service_key(
+            context, request.scope[ACCESS], key, _properties(payload), payload.secret_access_key
         )
-        summary = self._describe_by_id(new_key.access_key_id)
-        return json_response(
-            {**summary, "secret_access_key": new_key.secret_access_key}, status=201
-        )
+    return json_response(_describe_by_id(context, key_id))
 
-    def _list(self, request: Request) -> Response:
-        query, access, settings = (
-            request.query_params,
-            request.scope[ACCESS],
-            self._context.settings,
-        )
-        user_id = None
-        if query.get("all") == "true":
-            authorize_key_action(settings, access, None)
-        else:
-            user_id = user_id_of(self._owner(access, query.get("user", "")))
-        limit = parse_number(query.get("limit", str(_DEFAULT_LIMIT)))
-        if limit is None or not 1 <= limit <= _LIMIT_MAX:
-            raise InvalidArgument(f"The parameter `limit` must be a number from 1 to {_LIMIT_MAX}.")
-        with self._context.index.snapshot() as snapshot:
-            after = query.get("after", "")
-            keys, after = service_keys.list_service_keys(snapshot, user_id, after, limit)
-            owned_keys = [
-                key for key in keys if user_id is None or has_owner(settings, snapshot, key)
-            ]
-            summaries = [self._describe(snapshot, key) for key in owned_keys]
-        return json_response({"service_keys": summaries, "next": after})
 
-    async def _key(self, request: Request) -> Response:
-        context, key_id = self._context, request.path_params["access_key_id"]
-        is_update = request.method == "PATCH"
-        payload = decode_document(await request.body(), KeyChange) if is_update else KeyChange()
-        with context.index.snapshot() as snapshot:
-            key = find_service_key(snapshot, key_id)
-            is_owned = key is not None and has_owner(context.settings, snapshot, key)
-        owner = resolve_user(context, key.record.user_id) if key and is_owned else None
-        has_custom_credentials = payload.secret_access_key is not None
-        authorize_key_action(
-            context.settings, request.scope[ACCESS], owner, needs_admin=has_custom_credentials
-        )
+def _owner(
+    context: ServiceContext, access: Access, name: str, *, needs_admin: bool = False
+) -> Requester:
+    """Authorizes the request and returns the owner of the keys. The owner is the user with the
+    given name, or the requester if no name is given.
+    """
+    owner = find_requester(context, name) if name else access.requester
+    authorize_key_action(context.settings, access, owner, needs_admin=needs_admin)
+    if owner is None:
+        raise NoSuchUser(f"There is no user {name}. Specify an IAM user as ACCOUNT_ID/NAME.")
+    if owner.role_arn:
+        raise InvalidArgument("A role cannot own service keys. Specify a user.")
+    return owner
+
+
+def _describe_by_id(context: ServiceContext, access_key_id: str) -> dict[str, object]:
+    with context.index.snapshot() as snapshot:
+        key = find_service_key(snapshot, access_key_id)
         if key is None:
             raise _no_such_key()
-        if request.method == "DELETE":
-            await service_keys.delete_service_key(context, key)
-            return Response(status_code=204)
-        if is_update:
-            await change_service_key(
-                context, request.scope[ACCESS], key, _properties(payload), payload.secret_access_key
-            )
-        return json_response(self._describe_by_id(key_id))
+        return _describe(context, snapshot, key)
 
-    def _owner(self, access: Access, name: str, *, needs_admin: bool = False) -> Requester:
-        """Authorizes the request and returns the owner of the keys. The owner is the user with the
-        given name, or the requester if no name is given.
-        """
-        owner = find_requester(self._context, name) if name else access.requester
-        authorize_key_action(self._context.settings, access, owner, needs_admin=needs_admin)
-        if owner is None:
-            raise NoSuchUser(f"There is no user {name}. Specify an IAM user as ACCOUNT_ID/NAME.")
-        if owner.role_arn:
-            raise InvalidArgument("A role cannot own service keys. Specify a user.")
-        return owner
 
-    def _describe_by_id(self, access_key_id: str) -> dict[str, object]:
-        with self._context.index.snapshot() as snapshot:
-            key = find_service_key(snapshot, access_key_id)
-            if key is None:
-                raise _no_such_key()
-            return self._describe(snapshot, key)
-
-    def _describe(self, snapshot: Snapshot, key: ServiceKey) -> dict[str, object]:
-        settings, last_used = self._context.settings, last_use(snapshot, key.access_key_id)
-        is_owned = has_owner(settings, snapshot, key)
-        status = "disabled" if key.is_disabled else "active"
-        if 0 < key.expires_ms <= self._context.clock.wall_ms():
-            status = "expired"
-        return {
-            "access_key_id": key.access_key_id,
-            "user": user_name_of(settings, snapshot, key.record.user_id) if is_owned else "",
-            "name": key.name,
-            "description": key.description,
-            "status": status if is_owned else "orphaned",
-            "disabled": key.is_disabled,
-            "policy": msgspec.Raw(key.policy) if key.policy else None,
-            "created": format_iso8601(key.record.created_ms),
-            "expiration": format_iso8601(key.expires_ms) if key.expires_ms else None,
-            "last_used": None if last_used is None else format_iso8601(last_used[0].used_ms),
-        }
+def _describe(context: ServiceContext, snapshot: Snapshot, key: ServiceKey) -> dict[str, object]:
+    settings, last_used = context.settings, last_use(snapshot, key.access_key_id)
+    is_owned = has_owner(settings, snapshot, key)
+    status = "disabled" if key.is_disabled else "active"
+    if 0 < key.expires_ms <= context.clock.wall_ms():
+        status = "expired"
+    return {
+        "access_key_id": key.access_key_id,
+        "user": user_name_of(settings, snapshot, key.record.user_id) if is_owned else "",
+        "name": key.name,
+        "description": key.description,
+        "status": status if is_owned else "orphaned",
+        "disabled": key.is_disabled,
+        "policy": msgspec.Raw(key.policy) if key.policy else None,
+        "created": format_iso8601(key.record.created_ms),
+        "expiration": format_iso8601(key.expires_ms) if key.expires_ms else None,
+        "last_used": None if last_used is None else format_iso8601(last_used[0].used_ms),
+    }
 
 
 def expires_ms_of(expiration: datetime) -> int:

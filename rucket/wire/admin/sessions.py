@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from rucket.model.errors import InvalidArgument
 from rucket.service.sessions import revocation
+from rucket.wire.admin.documents import decode_document, json_response
+from rucket.wire.admin.routing import RouteTable
 
 if TYPE_CHECKING:
+    from starlette.requests import Request
+    from starlette.responses import Response
+
     from rucket.service.context import ServiceContext
+
+routes: Final = RouteTable()
 
 
 class Revocation(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):
@@ -25,12 +32,14 @@ class Revocation(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True)
     subject: str | None = None
 
 
-async def revoke(context: ServiceContext, selection: Revocation) -> None:
+@routes.add("POST /_admin/v1/sessions/revoke", "admin:RevokeSessions")
+async def _revoke(context: ServiceContext, request: Request) -> Response:
     """Revokes the selected sessions.
 
     Raises:
         S3Error: The selection is ambiguous, or names something that does not exist.
     """
+    selection = decode_document(await request.body(), Revocation)
     match selection:
         case Revocation(str(access_key_id), None, None, None, None):
             await revocation.revoke_session(context, access_key_id)
@@ -45,3 +54,4 @@ async def revoke(context: ServiceContext, selection: Revocation) -> None:
                 "Specify exactly one of the following: an access key ID, a user, a role ARN or "
                 "an issuer. A subject can be specified only together with an issuer."
             )
+    return json_response({"revoked": selection})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -17,7 +17,7 @@ from rucket.state.iam.links import USER
 from rucket.state.iam.trust import arn_of_user
 from rucket.wire.admin.account_access import access_to, requester_of
 from rucket.wire.admin.documents import decode_document, json_response
-from rucket.wire.admin.required_actions import REQUEST
+from rucket.wire.admin.routing import REQUEST, Deferral, RouteTable
 from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import Call
 from rucket.wire.iam.subjects import authorized_subject
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from rucket.model.records import User
     from rucket.service.context import ServiceContext
 
+routes: Final = RouteTable()
+
 
 class UserStatus(msgspec.Struct, forbid_unknown_fields=True):
     """The body of the request. The account defaults to the requester's account."""
@@ -37,7 +39,8 @@ class UserStatus(msgspec.Struct, forbid_unknown_fields=True):
     account_id: str = ""
 
 
-async def set_user_status(context: ServiceContext, request: Request) -> Response:
+@routes.add("PATCH /_admin/v1/account/users/{name}", "iam:UpdateAccessKey", Deferral.ACCOUNT)
+async def _set_user_status(context: ServiceContext, request: Request) -> Response:
     """Disables or enables a user with all its access keys, service keys and sessions."""
     status, name = decode_document(await request.body(), UserStatus), request.path_params["name"]
     user: User | None

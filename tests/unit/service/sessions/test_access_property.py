@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from rucket.policy.actions import BUCKET_ACTIONS
-from rucket.wire.admin.required_actions import REQUIRED_ACTIONS
+from rucket.wire.admin.api import REQUIRED_ACTIONS
 from rucket.wire.iam import access_keys, groups, permissions, policies, roles, sts, tags, users
 from tests.unit.fakes import ROOT
 from tests.unit.service.sessions import deferred_work as work

@@ -10,7 +10,7 @@ import pytest
 from rucket.service.admin import name_search
 from rucket.service.authorization.decision import Reason
 from rucket.service.authorization.explanations import explain
-from rucket.wire.admin.required_actions import ACCOUNT_PATH, REQUIRED_ACTIONS
+from rucket.wire.admin.api import REQUIRED_ACTIONS
 from tests.unit.wire.app_setting import Setting
 from tests.unit.wire.iam_client import Iam, document, trusting
 from tests.unit.wire.user_below import user_below
@@ -18,6 +18,7 @@ from tests.unit.wire.user_below import user_below
 if TYPE_CHECKING:
     from tests.unit.in_process_client import Client
 
+ACCOUNT_PATH = "/_admin/v1/account"
 _EXPLAIN = {"x-rucket-explain": "true"}
 
 

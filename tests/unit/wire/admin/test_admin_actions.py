@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.wire.admin.api import AdminApi
-from rucket.wire.admin.required_actions import REQUIRED_ACTIONS
+from rucket.wire.admin.api import REQUIRED_ACTIONS, ROUTES
+from rucket.wire.admin.routing import Deferral
 from tests.unit.fakes import ALICE, BOB, ROOT
 from tests.unit.in_process_client import Client
 from tests.unit.wire.app_setting import Setting
@@ -58,13 +58,21 @@ async def _with_managed_policy(setting: Setting, arn: str) -> Client:
     return user.client
 
 
-async def test_every_route_has_an_action() -> None:
-    setting = Setting()
-    found: list[Any] = list(AdminApi(setting.node.gateway)._application.routes)
-    routes = {
-        f"{method} {route.path_format}" for route in found for method in route.methods - {"HEAD"}
-    }
-    assert routes == REQUIRED_ACTIONS.keys()
+def test_each_route_is_declared_once() -> None:
+    assert len(ROUTES) == len(REQUIRED_ACTIONS)
+
+
+def test_only_the_known_routes_defer_their_authorization() -> None:
+    """The generated admin API reference pins the actions, and this test pins the deferrals."""
+    for route in ROUTES:
+        expected = None
+        if route.path.startswith("/_admin/v1/account/"):
+            expected = Deferral.ACCOUNT
+        elif route.path.startswith("/_admin/v1/service-keys"):
+            expected = Deferral.KEY_OWNER
+        elif route.path in ("/_geo/resolve", "/_geo/conflicts/restore"):
+            expected = Deferral.BUCKET_IN_BODY
+        assert route.deferral is expected, route
 
 
 async def test_an_action_allows_its_own_routes_and_no_others() -> None:

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypeVar
 
 import msgspec
+import msgspec.inspect
 
 from rucket.model.buckets import configurations as kinds
 from rucket.model.buckets.notifications import (
@@ -33,7 +34,6 @@ from rucket.policy.access_control_list import (
     Grant,
     canned_acl,
 )
-from rucket.validation.cli_format import from_cli_format
 from rucket.validation.configurations import (
     BUCKET_TAGS_MAX,
     check_cors_rules,
@@ -48,6 +48,7 @@ from rucket.validation.website import check_website_rules
 QUOTA_MAX: Final = 1 << 60
 DEFAULT_EVENTS: Final = ("s3:ObjectCreated:*", "s3:ObjectRemoved:*")
 _CANNED_ACLS: Final = ("private", "public-read", "public-read-write", "authenticated-read")
+T = TypeVar("T", bound=kinds.Configuration)
 
 
 class _Grantee(kinds.Grantee, frozen=True, kw_only=True):
@@ -107,18 +108,18 @@ def read_tags(values: Mapping[str, str]) -> kinds.Tagging:
 @_field_errors()
 def read_cors(document: Mapping[str, Any]) -> kinds.CorsConfiguration:
     """Validates CORS rules."""
-    return check_cors_rules(from_cli_format(document, kinds.CorsConfiguration))
+    return check_cors_rules(_from_cli_format(document, kinds.CorsConfiguration))
 
 
 @_field_errors()
 def read_object_lock(document: Mapping[str, Any]) -> kinds.ObjectLockConfiguration:
     """Validates an Object Lock configuration."""
-    return check_default_retention(from_cli_format(document, kinds.RequestedObjectLock))
+    return check_default_retention(_from_cli_format(document, kinds.RequestedObjectLock))
 
 
 def read_public_access_block(document: Mapping[str, Any]) -> kinds.PublicAccessBlock:
     """Validates a public access block."""
-    return from_cli_format(document, kinds.PublicAccessBlock)
+    return _from_cli_format(document, kinds.PublicAccessBlock)
 
 
 def storage_classes(archive_classes: Collection[str]) -> tuple[str, ...]:
@@ -131,7 +132,7 @@ def read_lifecycle(
     document: Mapping[str, Any], classes: Collection[str]
 ) -> kinds.LifecycleConfiguration:
     """Validates lifecycle rules for a server with these storage classes."""
-    lifecycle = from_cli_format(document, kinds.LifecycleConfiguration)
+    lifecycle = _from_cli_format(document, kinds.LifecycleConfiguration)
     check_lifecycle_rules(classes.__contains__, lifecycle)
     return lifecycle
 
@@ -141,9 +142,9 @@ def read_website(document: Mapping[str, Any]) -> kinds.WebsiteConfiguration:
     """Validates a website configuration."""
     # Unlike the XML, the JSON format has no wrapper around the rules, and its codes are strings.
     rest = {key: value for key, value in document.items() if key != "RoutingRules"}
-    website = from_cli_format(rest, kinds.WebsiteConfiguration)
+    website = _from_cli_format(rest, kinds.WebsiteConfiguration)
     if (rules := document.get("RoutingRules")) is not None:
-        routing = from_cli_format({"RoutingRules": rules}, kinds.RoutingRules, strict=False)
+        routing = _from_cli_format({"RoutingRules": rules}, kinds.RoutingRules, strict=False)
         website = msgspec.structs.replace(website, routing_rules=routing)
     return check_website_rules(website)
 
@@ -158,7 +159,7 @@ def read_acl(value: object) -> AccessControlList:
         return AccessControlList(
             tuple(each for each in canned_acl(str(value), "", "").grants if each.group)
         )
-    requested = from_cli_format(value, _AccessControlPolicy).grant
+    requested = _from_cli_format(value, _AccessControlPolicy).grant
     if len(requested) >= GRANTS_MAX:
         raise InvalidField("Grants", f"S3 allows {GRANTS_MAX - 1} grants besides the owner's grant")
     return AccessControlList(
@@ -240,3 +241,42 @@ def read_notifications(
         key_filter = NotificationFilter(KeyFilter(filters)) if filters else None
         queues.append(QueueConfiguration(queue=matches[0].arn, event=events, filter=key_filter))
     return check_rules(NotificationConfiguration(queue_configuration=tuple(queues)), targets)
+
+
+def _from_cli_format(document: Mapping[str, Any], kind: type[T], *, strict: bool = True) -> T:
+    """Parses a document written in the AWS CLI's JSON format.
+
+    The keys are the XML element names, with an ``s`` appended for repeated elements. Unless
+    `strict` is set, numbers may be written as strings.
+
+    Raises:
+        InvalidField: A key is unknown, or a value has the wrong type.
+    """
+    values = _renamed(msgspec.to_builtins(document), msgspec.inspect.type_info(kind), "")
+    try:
+        return msgspec.convert(values, kind, strict=strict)
+    except msgspec.ValidationError as error:
+        raise InvalidField("", str(error)) from None
+
+
+def _renamed(value: Any, kind: msgspec.inspect.Type, path: str) -> Any:
+    if isinstance(kind, msgspec.inspect.UnionType):
+        kind = next(each for each in kind.types if not isinstance(each, msgspec.inspect.NoneType))
+    if isinstance(kind, msgspec.inspect.VarTupleType) and isinstance(value, list | tuple):
+        return [_renamed(item, kind.item_type, f"{path}[{n}]") for n, item in enumerate(value)]
+    if not (isinstance(kind, msgspec.inspect.StructType) and isinstance(value, dict)):
+        return value
+    fields = {
+        field.encode_name + "s" * isinstance(field.type, msgspec.inspect.VarTupleType): field
+        for field in kind.fields
+    }
+    renamed = {}
+    for key, child in value.items():
+        key_path = f"{path}.{key}".removeprefix(".")
+        if key not in fields:
+            raise InvalidField("", f"the key {key_path} is unknown. Use one of {', '.join(fields)}")
+        renamed[fields[key].encode_name] = _renamed(child, fields[key].type, key_path)
+    for key, field in fields.items():
+        if field.required and key not in value:
+            raise InvalidField(key, "this field is missing").below(path)
+    return renamed

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import chain
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -11,13 +12,13 @@ from typing_extensions import override
 from rucket.cluster.blobs.census import REPLICA, full_spare_count, required_count, take_census
 from rucket.cluster.blobs.fragment_plan import fragment_keepers, fragments_to_build
 from rucket.cluster.blobs.group_census import census_of_holders
-from rucket.cluster.blobs.packed_census import packed_blobs_on
 from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of, slots_of
-from rucket.cluster.placement import GROUP_COUNT, placement_nodes
+from rucket.cluster.placement import GROUP_COUNT, group_of, placement_nodes
 from rucket.cluster.slots import node_of
 from rucket.model.algorithms.health import Health
 from rucket.model.errors import DeviceError
+from rucket.model.messages.holding_messages import SEGMENTS_PER_REQUEST_MAX
 from rucket.ports.cluster import (
     Backlog,
     BlobRedundancy,
@@ -27,7 +28,7 @@ from rucket.ports.cluster import (
     NodeWork,
     RepairBacklog,
 )
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import coding_of, packed_runs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -118,7 +119,24 @@ class ClusterRepairBacklog(RepairBacklog):
 
     @override
     def packed_blobs_on(self, name: str, blob_ids: Sequence[BlobId]) -> list[BlobId]:
-        return packed_blobs_on(self._store, self._members, name, blob_ids)
+        # A node responds from the summaries of its segments and mirrors, so it misses a header that
+        # has been damaged silently since the last scrub. The result must never justify a deletion.
+        members = self._members
+        peer = next((each for each in members.peers if each.name == name), None)
+        if name != members.local_name and (peer is None or peer.is_unreachable):
+            return []
+        holder, cluster_map = peer or self._store, members.map
+        runs = [
+            run
+            for _, run in packed_runs(blob_ids)
+            if name in cluster_map.holders_in(group_of(run[0]))
+        ]
+        held: list[BlobId] = []
+        with suppress(DeviceError):
+            for start in range(0, len(runs), SEGMENTS_PER_REQUEST_MAX):
+                batch = runs[start : start + SEGMENTS_PER_REQUEST_MAX]
+                held += holder.held_packed(list(chain.from_iterable(batch)))
+        return held
 
     def _redundancy(
         self, censuses: Sequence[Census], nodes: Collection[str], excluded: Collection[str]

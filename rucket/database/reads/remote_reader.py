@@ -8,18 +8,24 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
 from typing_extensions import override
 
-from rucket.database.reads.rehearsal import Rehearsal
 from rucket.database.scanned_ranges import ScannedRanges, merge_ranges
 from rucket.model.errors import CorruptionError, S3Error
 from rucket.ports.database import KeyRange, stored_key
-from rucket.ports.index import IndexReader, KeyGrouping, PreloadingSnapshot, ReadSnapshot, Table
+from rucket.ports.index import (
+    IndexReader,
+    KeyGrouping,
+    PreloadingSnapshot,
+    ReadSnapshot,
+    Snapshot,
+    Table,
+)
 from rucket.state.rows import APPLIED
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from rucket.ports.database import DatabaseReader, Head, RowSource, StoredRow
-    from rucket.ports.index import FullRow, Row, Snapshot
+    from rucket.ports.index import FullRow, Row
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -130,7 +136,7 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
 
     def _rehearse_once(self, items: Sequence[T], read: Callable[[Snapshot, T], object]) -> bool:
         """Fetches the next rows that the items need. Returns whether more rows may be needed."""
-        rehearsal = Rehearsal(self._rows, self._scans)
+        rehearsal = _Rehearsal(self._rows, self._scans)
         for item in items:
             with suppress(Exception):  # A row that appears absent can cause any error.
                 read(rehearsal, item)
@@ -206,3 +212,40 @@ class RemoteSnapshot(PreloadingSnapshot, ReadSnapshot):
         """Empties a full cache. The rows of the last rehearsal do not count toward the limit."""
         if self._cached_count() >= self._rehearsed_count + _CACHED_ROWS_MAX:
             self._rows, self._scans, self._rehearsed_count = {}, ScannedRanges(), 0
+
+
+class _Rehearsal(Snapshot):
+    """Finds out which rows a function reads, without waiting for the database.
+
+    Shows the cached rows, treats all other rows as absent, and records which rows those were.
+    The results are therefore wrong, and must be discarded.
+    """
+
+    def __init__(self, rows: Mapping[bytes, StoredRow | None], scans: ScannedRanges) -> None:
+        self._rows, self._scans = rows, scans
+        self.missing_keys: dict[bytes, None] = {}
+        self.missing_ranges: list[KeyRange] = []
+
+    @property
+    def missing_count(self) -> int:
+        """The number of keys and ranges that have been recorded."""
+        return len(self.missing_keys) + len(self.missing_ranges)
+
+    @override
+    def get_with_attachment(self, table: Table, key: bytes) -> StoredRow | None:
+        stored = stored_key(table, key)
+        if stored not in self._rows:
+            self.missing_keys[stored] = None
+        return self._rows.get(stored)
+
+    @override
+    def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
+        keys = KeyRange.of(table, start, stop, limit)
+        rows, is_known = self._scans.find(keys)
+        if not (is_known or rows):  # A range that was too long to fetch ahead is not tried again.
+            self.missing_ranges.append(keys)
+        return rows if is_known else []
+
+    @override
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        return []

@@ -37,8 +37,8 @@ from rucket.service.s3.declared_buckets import (
     check_configuration_removal,
 )
 from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
-from rucket.service.s3.repeated_grants import is_repeated_grant
 from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.state.access.access_effects import may_replace_stricter
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     CreateBucket,
@@ -261,7 +261,7 @@ async def put_configuration(
         configuration=configuration,
         document=document,
     )
-    if not context.index.read(lambda snapshot: is_repeated_grant(snapshot, command)):
+    if not context.index.read(lambda snapshot: _is_repeated_grant(snapshot, command)):
         committed(await context.commits.commit(command))
 
 
@@ -350,3 +350,19 @@ async def iter_buckets(context: ServiceContext) -> AsyncIterator[BucketInfo]:
             return
         start = rows[-1][0] + b"\0"
         await context.tasks.sleep(0)
+
+
+def _is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bool:
+    """Returns whether a command repeats an access setting that could replace a stricter one.
+
+    Such a request is not committed, because its new timestamp would undo a revocation that has not
+    yet arrived from another region. `without_repeated_grants` does the same for identities. A
+    repetition is committed if it confirms a grant whose earlier changes were lost.
+    """
+    name, document = command.configuration, command.document
+    bucket = find_bucket(snapshot, command.bucket_name)
+    if bucket is None or bucket.bucket_id != command.bucket_id:
+        return False
+    if bucket.configurations.get(name) != document or has_lost_grant(snapshot, bucket, name):
+        return False
+    return may_replace_stricter(bucket, name)

@@ -9,13 +9,14 @@ import msgspec
 from rucket.model.buckets.configurations import LOGGING, OBJECT_LOCK
 from rucket.model.errors import InvalidRequest
 from rucket.model.identifiers.version_ids import version_id_of
-from rucket.service.authorization.decision import authorize
+from rucket.model.objects.encryption import SSE_C, decode_encryption_record
+from rucket.service.authorization.decision import authorize, decide
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.geo.requests.placement import home_of
 from rucket.service.s3.emptying import empty_step
 from rucket.service.s3.prefix_scan import Cursor, Selection
 from rucket.service.s3.prefix_usage import count_step
-from rucket.wire.s3.extensions.read_check import ReadCheck
+from rucket.state.versions.archives import is_archived
 from rucket.wire.s3.extensions.responses import json_response
 from rucket.wire.s3.extensions.restore_times import format_restore_time
 from rucket.wire.s3.extensions.step_requests import check_parameters, cursor_of, flag_of
@@ -26,12 +27,14 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.protocol.request_observer import DeletedKey
 
 if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.service.context import ServiceContext
     from rucket.service.s3.objects import Deletion
     from rucket.service.s3.version_listing import ListedVersion
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _FAILURES_SHOWN_MAX: Final = 20
+_EXAMPLES_MAX: Final = 20
 
 
 async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Response:
@@ -39,7 +42,7 @@ async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Res
     selection, cursor = _selection(request, context), cursor_of(request, context)
     check = None
     if request.query.single("x-rucket-usage") == "unreadable":
-        check = ReadCheck(request, selection.bucket)
+        check = _ReadCheck(request, selection.bucket)
     usage, next_cursor = await count_step(
         context, selection, cursor, check.visit if check else None
     )
@@ -121,3 +124,40 @@ def _selection(request: S3Request, context: ServiceContext) -> Selection:
     all_versions = flag_of(request, "all-versions")
     bucket = bucket_of(context, request, "ListObjectVersions" if all_versions else "ListObjects")
     return Selection(bucket, request.query.single("prefix") or "", all_versions)
+
+
+class _ReadCheck:
+    """Counts the objects that a plain GetObject would refuse, and names the first few.
+
+    The check reads no object data.
+    """
+
+    def __init__(self, request: S3Request, bucket: BucketInfo) -> None:
+        self._request = request
+        self._bucket = bucket
+        self._count = 0
+        self._examples: list[dict[str, str]] = []
+
+    def visit(self, key: str, metadata: ObjectMetadata) -> None:
+        """Checks one object. Folder markers have no content to read, and are ignored."""
+        if (metadata.size_bytes or not key.endswith("/")) and (
+            code := self._refusal(key, metadata)
+        ):
+            self._count += 1
+            if len(self._examples) < _EXAMPLES_MAX:
+                self._examples.append({"key": key, "code": code})
+
+    def fields(self) -> dict[str, object]:
+        """Returns the fields for the response."""
+        return {"unreadable_count": self._count, "unreadable": self._examples}
+
+    def _refusal(self, key: str, metadata: ObjectMetadata) -> str:
+        access = access_of(self._request, "s3:GetObject", key=key)
+        if not decide(access, self._bucket, metadata).is_allowed:
+            return "AccessDenied"
+        if (
+            metadata.encryption is not None
+            and decode_encryption_record(metadata.encryption).method == SSE_C
+        ):
+            return "InvalidRequest"
+        return "InvalidObjectState" if is_archived(metadata, self._request.received_ms) else ""

@@ -1,9 +1,13 @@
 """Unit test folders mirror the source, and no module imports a test module."""
 
+from pathlib import Path
+
+import pytest
 from grimp import ImportGraph
 
 from tests.support.import_contract import NoTestModuleImports
 from tests.support.paths import REPOSITORY
+from tests.support.related_tests import main, related_tests
 
 _TESTS = REPOSITORY / "tests"
 _SOURCES_OUTSIDE_THE_SERVER = {
@@ -39,6 +43,48 @@ def test_a_unit_test_is_not_left_above_the_module_that_it_is_named_after():
                 misplaced[file] = module
 
     assert misplaced == {}
+
+
+def _graph(*imports):
+    graph = ImportGraph()
+    for importer, imported in imports:
+        graph.add_import(importer=importer, imported=imported)
+    return graph
+
+
+def test_the_tests_of_a_folder_are_its_mirror_and_the_unit_tests_that_import_it():
+    grants = "rucket.state.grants.pending_grants"
+    graph = _graph(("tests.unit.jobs.test_one", grants), ("tests.simulation.test_two", grants))
+    mirrored = {file.relative_to(REPOSITORY) for file in _TESTS.glob("unit/state/grants/test_*.py")}
+
+    found = related_tests(Path("rucket/state/grants"), graph)
+
+    assert mirrored
+    assert set(found) == mirrored | {Path("tests/unit/jobs/test_one.py")}
+
+
+def test_a_module_without_tests_gets_those_of_its_nearest_callers():
+    graph = _graph(
+        ("rucket.near", "rucket.__main__"),
+        ("rucket.far", "rucket.near"),
+        ("tests.unit.test_near", "rucket.near"),
+        ("tests.unit.test_far", "rucket.far"),
+    )
+
+    assert related_tests(Path("rucket/__main__.py"), graph) == [Path("tests/unit/test_near.py")]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ([], "Name a source file"),
+        (["rucket/nothing.py"], "does not exist"),
+        (["docs"], "not source"),
+    ],
+)
+def test_a_wrong_source_path_selects_no_tests(arguments, message):
+    with pytest.raises(SystemExit, match=message):
+        main(arguments)
 
 
 def test_every_test_folder_is_a_package():

@@ -4,6 +4,11 @@
 unit: .venv/installed ## Run the unit and property tests
 	@$(PYTEST) tests/unit tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
 
+.PHONY: test-for
+test-for: .venv/installed ## Run the unit tests of source files or folders: make test-for SOURCE=rucket/state/grants [ARGS=-x]
+	@files=$$(.venv/bin/python -m tests.support.related_tests $(SOURCE))
+	$(PYTEST) $$files $(SELECTION) $(ARGS)
+
 .PHONY: coverage
 coverage: .tools/coverage/installed ## Write the line coverage of the unit tests to dist/coverage
 	@export PYTHONPATH=$$PWD/.tools/coverage

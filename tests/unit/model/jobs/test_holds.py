@@ -1,6 +1,5 @@
 """Holds use bounded memory, and each reason is documented with a command that exists."""
 
-
 import pytest
 
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds

@@ -303,8 +303,8 @@ async def test_a_region_without_geo_settings_purges_nothing():
 GUARDED_MODULES = {
     "bucket_replication/local_target.py",
     "bucket_replication/sender.py",
-    "history.py",
-    "lifecycle_actions.py",
+    "regions/history.py",
+    "lifecycle/lifecycle_actions.py",
     "regions/comparison_pass.py",  # It follows an operator's decision, or a peer's own deletion.
 }
 DELETIONS = {

@@ -1,12 +1,41 @@
-"""Command groups with a consistent help layout."""
+"""Command groups with a consistent help layout, and options that their commands share."""
 
 from __future__ import annotations
 
-from typing import Any
+import functools
+import inspect
+from typing import TYPE_CHECKING, Any, TypeVar, get_type_hints
 
 import typer
 from typer.core import TyperGroup
 from typing_extensions import override
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+Command = TypeVar("Command", bound="Callable[..., Any]")
+
+
+class OptionGroup:
+    """The base of a dataclass whose fields are options that several commands share.
+
+    A command of a `CommandApp` declares one parameter of the dataclass's type. On the command line,
+    the fields take the place of that parameter.
+    """
+
+
+class CommandApp(typer.Typer):
+    """An application whose commands can have `OptionGroup` parameters."""
+
+    @override
+    def command(self, name: str | None = None, **settings: Any) -> Callable[[Command], Command]:
+        register = super().command(name, **settings)
+
+        def declare(function: Command) -> Command:
+            register(_expand_option_groups(function))
+            return function
+
+        return declare
 
 
 class CommandGroup(TyperGroup):
@@ -28,7 +57,7 @@ def command_group(
     name: str, description: str, *, epilog: str | None = None, has_completion: bool = False
 ) -> typer.Typer:
     """Creates a command group that shows its help when it is run without a subcommand."""
-    group = typer.Typer(
+    group = CommandApp(
         name=name,
         help=description,
         epilog=epilog,
@@ -39,3 +68,33 @@ def command_group(
     )
     group.callback()(lambda: None)  # otherwise typer collapses a single-command group
     return group
+
+
+def _expand_option_groups(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Returns a function that takes the fields of each `OptionGroup` as separate parameters."""
+    parameters: list[inspect.Parameter] = []
+    groups: dict[str, type] = {}
+    for each in inspect.signature(function, eval_str=True).parameters.values():
+        if inspect.isclass(each.annotation) and issubclass(each.annotation, OptionGroup):
+            groups[each.name] = each.annotation
+            parameters += _fields_of(groups[each.name])
+        else:
+            parameters.append(each)
+
+    @functools.wraps(function)
+    def run(**values: Any) -> Any:
+        for name, group in groups.items():
+            values[name] = group(**{each.name: values.pop(each.name) for each in _fields_of(group)})
+        return function(**values)
+
+    keywords = [each.replace(kind=each.KEYWORD_ONLY) for each in parameters]
+    run.__signature__ = inspect.Signature(keywords)  # type: ignore[attr-defined]
+    run.__annotations__ = {each.name: each.annotation for each in parameters}
+    return run
+
+
+@functools.cache
+def _fields_of(group: type) -> tuple[inspect.Parameter, ...]:
+    hints = get_type_hints(group, include_extras=True)
+    fields = inspect.signature(group).parameters.values()
+    return tuple(each.replace(annotation=hints[each.name]) for each in fields)

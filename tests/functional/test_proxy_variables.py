@@ -16,7 +16,7 @@ import pytest
 from botocore.utils import get_environ_proxies
 
 from rucket.cli.admin import client as client_module
-from rucket.cli.imports.connections import SourceEndpoint
+from rucket.cli.imports.connections import SourceEndpoint, SourceOptions
 from rucket.net.clients.client_tls import create_client_context
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.outbound_proxy import parse_proxy_variables, select_proxy
@@ -131,16 +131,8 @@ def test_a_proxy_that_needs_tls_is_not_bypassed():
 async def test_the_import(proxy, monkeypatch):
     monkeypatch.setenv("RUCKET_SOURCE_ACCESS_KEY", "key")
     monkeypatch.setenv("RUCKET_SOURCE_SECRET_KEY", "secret")
-    source = SourceEndpoint(
-        proxy.store,
-        region="us-east-1",
-        ca_file=proxy.ca_file if proxy.store.startswith("https") else None,
-        profile=None,
-        role_arn=None,
-        pays_requests=False,
-        retry_s=0,
-        listing_timeout_s=60,
-    )
+    ca_file = proxy.ca_file if proxy.store.startswith("https") else None
+    source = SourceEndpoint(proxy.store, SourceOptions(retry_seconds=0, source_ca=ca_file))
     with ExitStack() as stack:
         assert (await source.open(stack).call("GET", "bucket/key", {})).body == b"{}"
 

@@ -8,11 +8,8 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
+    CommonOptions,
+    ConnectionOptions,
     exit_if_json,
     format_timestamp,
     pages,
@@ -33,15 +30,11 @@ BucketArgument: TypeAlias = Annotated[
 
 
 @app.command("list")
-def list_buckets(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_buckets(common: CommonOptions) -> None:
     """List all buckets with their owners, object counts and sizes."""
-    responses = pages(connect(endpoint, config), "buckets")
+    responses = pages(common.connect(), "buckets")
     buckets = [each for response in responses for each in response["buckets"]]
-    exit_if_json({"buckets": buckets}, output)
+    exit_if_json({"buckets": buckets}, common.output)
     columns: dict[str, Column] = {
         "BUCKET": "name",
         "OWNER": lambda each: each["owner"] or f"(deleted: {each['owner_id'][:16]})",
@@ -58,11 +51,10 @@ def list_buckets(
 def give(
     name: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
     user: Annotated[str, typer.Argument(metavar="USER", help="Name of the new owner.")],
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
+    common: ConnectionOptions,
 ) -> None:
     """Transfer a bucket and all its objects to another user. This revokes all ACL grants."""
-    connect(endpoint, config).request("PUT", "buckets", name, "owner", body={"user": user})
+    common.connect().request("PUT", "buckets", name, "owner", body={"user": user})
     typer.echo(f"bucket {name} now belongs to {user}")
 
 
@@ -75,8 +67,7 @@ def ignore_acls(
     all_buckets: Annotated[
         bool, typer.Option("--all", help="Convert every bucket that has ACLs enabled.")
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
+    common: ConnectionOptions,
 ) -> None:
     """Make buckets accept and ignore ACLs, as MinIO does.
 
@@ -85,7 +76,7 @@ def ignore_acls(
     """
     if bool(names) == all_buckets:
         raise typer.BadParameter("pass either the names of the buckets or --all")
-    client = connect(endpoint, config)
+    client = common.connect()
     names = names or [
         bucket["name"]
         for response in pages(client, "buckets")
@@ -116,33 +107,26 @@ def compatibility(
             help="Whether idle multipart uploads, including existing uploads, are aborted.",
         ),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Show or change the ways in which a bucket behaves like MinIO."""
-    client, path = connect(endpoint, config), ("buckets", name, "compatibility")
+    client, path = common.connect(), ("buckets", name, "compatibility")
     if strip_slashes is None and expire_uploads is None:
         found = client.request("GET", *path)
     else:
         change = {"strip_leading_slashes": strip_slashes, "expire_uploads": expire_uploads}
         found = client.request("PATCH", *path, body=change)
-    exit_if_json(found, output)
+    exit_if_json(found, common.output)
     slashes = "strips" if found["strip_leading_slashes"] else "keeps"
     uploads = "expires" if found["expire_uploads"] else "keeps"
     typer.echo(f"bucket {name} {slashes} leading slashes and {uploads} idle uploads")
 
 
 @replication.command("status")
-def status(
-    bucket: BucketArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def status(bucket: BucketArgument, common: CommonOptions) -> None:
     """Show the replication progress of each target and the objects that it has rejected."""
-    response = connect(endpoint, config).request("GET", "replication", bucket)
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "replication", bucket)
+    exit_if_json(response, common.output)
     columns: dict[str, Column] = {
         "TARGET": lambda target: target["target"] or "this server",
         "UP TO": lambda target: format_timestamp(target["done_until_ms"]),
@@ -174,15 +158,13 @@ def retry(
             "--all", help="Compare all versions with the targets and send any that are missing."
         ),
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Resend the objects that a replication target has rejected."""
-    response = connect(endpoint, config).request(
+    response = common.connect().request(
         "POST", "replication", bucket, "retry", body={"all": compare_all}
     )
-    exit_if_json(response, output)
+    exit_if_json(response, common.output)
     targets = ", ".join(target or "this server" for target in response["targets"])
     typer.echo(
         f"retry requested for: {targets}"

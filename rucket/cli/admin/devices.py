@@ -8,11 +8,8 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
     Format,
-    FormatOption,
-    connect,
     exit_if_json,
     pages,
     print_json,
@@ -69,14 +66,10 @@ app = command_group("device", "List, replace or forget the storage devices of a 
 
 
 @app.command("list")
-def list_devices(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_devices(common: CommonOptions) -> None:
     """List the devices of a server with their state, used space and free space."""
-    response = connect(endpoint, config).request("GET", "devices")
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "devices")
+    exit_if_json(response, common.output)
     columns: dict[str, Column] = {
         "DEVICE": "number",
         "STATE": "state",
@@ -103,17 +96,15 @@ def forget(
             "only lists the affected objects.",
         ),
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Declare a device permanently lost."""
-    client = connect(endpoint, config)
+    client = common.connect()
     number = int(_find(client, name)["number"])
-    lost, peers_have_replicas = _list_losses(client, number, output)
+    lost, peers_have_replicas = _list_losses(client, number, common.output)
     if yes:
         client.request("DELETE", "devices", str(number))
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         print_json({"device": number, "is_forgotten": yes, "lost": lost})
     else:
         losses = f"{len(lost)} objects are lost" if not peers_have_replicas else "nothing is lost"
@@ -136,18 +127,16 @@ def replace(
     yes: Annotated[
         bool, typer.Option("--yes", help="Give up the objects that only the lost disk stores.")
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Use the empty disk that is mounted at the path of a lost device."""
-    client = connect(endpoint, config)
+    client = common.connect()
     device = _find(client, name)
     number, is_in_use = int(device["number"]), device["state"] == "ok"
     lost: list[dict[str, Any]] = []
     message = f"device {number} is already in use, so there is nothing to replace"
     if not is_in_use:
-        lost, peers_have_replicas = _list_losses(client, number, output)
+        lost, peers_have_replicas = _list_losses(client, number, common.output)
         message = f"nothing was changed: pass --yes to give up {len(lost)} objects"
         if yes or not lost:
             client.request("POST", "devices", str(number), "replace")
@@ -156,7 +145,7 @@ def replace(
                 "repair is refilling it" if peers_have_replicas else f"{len(lost)} objects are lost"
             )
             message = f"device {number} is in use on its new disk, and {outcome}"
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         print_json({"device": number, "is_in_use": is_in_use, "lost": lost})
     else:
         typer.echo(message)

@@ -8,11 +8,7 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
+    CommonOptions,
     exit_if_json,
     format_timestamp,
     pages,
@@ -51,34 +47,27 @@ def list_events(
     target: Annotated[
         str | None, typer.Argument(metavar="[TARGET]", help="List only this target (NAME:TYPE).")
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """List the set-aside events with their last errors."""
-    client = connect(endpoint, config)
+    client = common.connect()
     targets = (
         [target] if target else [each["target"] for each in client.request("GET", _PATH)["targets"]]
     )
     events = [
         event for each in targets for page in pages(client, _PATH, each) for event in page["events"]
     ]
-    exit_if_json({"events": events}, output)
+    exit_if_json({"events": events}, common.output)
     print_table(events, _COLUMNS)
 
 
 @app.command()
-def retry(
-    target: TargetArgument,
-    key: KeyOption = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def retry(target: TargetArgument, key: KeyOption = None, *, common: CommonOptions) -> None:
     """Send a target's set-aside events now instead of waiting for their next attempts."""
     body = without_none(key=key) or {"all": True}
-    response = connect(endpoint, config).request("POST", _PATH, target, "retry", body=body)
-    exit_if_json(response, output)
+    response = common.connect().request("POST", _PATH, target, "retry", body=body)
+    exit_if_json(response, common.output)
     typer.echo(f"Events to retry: {response['count']}. Check with `rucket admin event list`.")
 
 
@@ -89,14 +78,12 @@ def discard(
     event_id: IdOption = None,
     key: KeyOption = None,
     is_all: Annotated[bool, typer.Option("--all", help="Select all set-aside events.")] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Delete set-aside events permanently. Later events of the same keys are then sent."""
     if is_all == bool(event_id or key) or "" in (event_id, key):
         raise typer.BadParameter("select events either with --id or --key, or with --all")
     body = {"all": is_all, **without_none(key=key, id=event_id)}
-    response = connect(endpoint, config).request("POST", _PATH, target, "discard", body=body)
-    exit_if_json(response, output)
+    response = common.connect().request("POST", _PATH, target, "discard", body=body)
+    exit_if_json(response, common.output)
     typer.echo(f"Events discarded: {response['count']}")

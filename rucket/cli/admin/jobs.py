@@ -9,11 +9,9 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
+    ConnectionOptions,
     Format,
-    FormatOption,
-    connect,
     exit_if_json,
     format_timestamp,
     print_table,
@@ -39,56 +37,40 @@ NameArgument = Annotated[
 
 
 @app.command("list")
-def list_jobs(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_jobs(common: CommonOptions) -> None:
     """List the jobs on all nodes with their progress, last error and next run.
 
     Cluster-wide jobs are listed under the leader.
     """
-    _print(connect(endpoint, config).request("GET", "jobs"), output)
+    _print(common.connect().request("GET", "jobs"), common.output)
 
 
 @app.command(epilog=_PAUSE_EPILOG)
-def pause(
-    name: NameArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def pause(name: NameArgument, common: CommonOptions) -> None:
     """Pause a job on all nodes until you resume it. The pause persists across restarts.
 
     The job finishes its current step first. Pausing repair leaves objects under-replicated.
     """
-    _set_paused(name, endpoint, config, output, is_paused=True)
+    _set_paused(name, common, is_paused=True)
 
 
 @app.command()
-def resume(
-    name: NameArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def resume(name: NameArgument, common: CommonOptions) -> None:
     """Resume a paused job on all nodes."""
-    _set_paused(name, endpoint, config, output, is_paused=False)
+    _set_paused(name, common, is_paused=False)
 
 
 @app.command()
-def start(name: NameArgument, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
+def start(name: NameArgument, common: ConnectionOptions) -> None:
     """Run a job now instead of waiting for its next scheduled run."""
-    connect(endpoint, config).request("POST", "jobs", name, "start")
+    common.connect().request("POST", "jobs", name, "start")
     typer.echo(f"job {name} will start within seconds")
 
 
-def _set_paused(
-    name: str, endpoint: str | None, config: ConfigOption, output: Format, *, is_paused: bool
-) -> None:
+def _set_paused(name: str, common: CommonOptions, *, is_paused: bool) -> None:
     body = {"paused": is_paused}
-    response = connect(endpoint, config).request("POST", "jobs", name, body=body)
-    exit_if_json(response, output)
+    response = common.connect().request("POST", "jobs", name, body=body)
+    exit_if_json(response, common.output)
     typer.echo(f"job {name} is paused" if is_paused else f"job {name} has resumed")
 
 

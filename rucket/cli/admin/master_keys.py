@@ -4,33 +4,20 @@ from __future__ import annotations
 
 import typer
 
-from rucket.cli.admin.options import (
-    Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    exit_if_json,
-    print_table,
-)
+from rucket.cli.admin.options import Column, CommonOptions, exit_if_json, print_table
 from rucket.cli.command_group import command_group
 
 app = command_group("master-key", "Show the master keys that encrypt objects at rest.")
 
 
 @app.command("list")
-def list_master_keys(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_master_keys(common: CommonOptions) -> None:
     """List the master keys with their state and the number of rows that need them.
 
     Remove a key from the configuration only when its state is `unused`.
     """
-    response = connect(endpoint, config).request("GET", "master-keys")
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "master-keys")
+    exit_if_json(response, common.output)
     if not response["keys"]:
         typer.echo("no master key is configured")
         return

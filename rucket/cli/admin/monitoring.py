@@ -8,35 +8,29 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
     Format,
-    FormatOption,
-    connect,
     exit_if_json,
     format_timestamp,
     print_fields,
     print_json,
     print_table,
 )
+from rucket.cli.command_group import CommandApp
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.output.tolerance_text import tolerance_fields
 
 _GIB: Final = 1024**3
 _MIB: Final = 1024**2
 
-app = typer.Typer()
+app = CommandApp()
 
 
 @app.command()
-def status(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def status(common: CommonOptions) -> None:
     """Show the state, load and disk usage of all nodes, and the lag of other regions."""
-    overview = connect(endpoint, config).request("GET", "overview")
-    exit_if_json(overview, output)
+    overview = common.connect().request("GET", "overview")
+    exit_if_json(overview, common.output)
     lags = [f"{each['name']} {each['lag_s']:.0f} s" for each in overview["regions"]]
     print_fields(
         {
@@ -78,18 +72,14 @@ def _describe_usable(usable: dict[str, Any] | None) -> str:
 
 
 @app.command()
-def problems(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def problems(common: CommonOptions) -> None:
     """List the current problems of all nodes, each with the steps that fix it.
 
     The exit code is 0 if all nodes were checked and are healthy, and 1 otherwise. A problem is
     shown as pending until it has lasted long enough to be confirmed.
     """
-    response = connect(endpoint, config).request("GET", "problems")
-    if output is Format.JSON:
+    response = common.connect().request("GET", "problems")
+    if common.output is Format.JSON:
         print_json(response)
     else:
         for problem in response["problems"]:
@@ -125,14 +115,13 @@ def history(
         str | None,
         typer.Option("--node", metavar="NAME", help="Show a single node.  [default: all nodes]"),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """Show the recorded requests, errors, latency and disk usage."""
     query = {"range": time_range, "node": node or ""}
-    response = connect(endpoint, config).request("GET", "history", query=query)
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "history", query=query)
+    exit_if_json(response, common.output)
     rows = [
         {"time": format_timestamp(time_s * 1000)}
         | {name: each[i] for name, each in response["series"].items()}

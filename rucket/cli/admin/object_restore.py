@@ -9,14 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    print_json,
-)
+from rucket.cli.admin.options import CommonOptions, Format, print_json
 from rucket.cli.admin.prefix_steps import BucketPrefixArgument, numbers_of, prefix_steps
 from rucket.cli.output.progress_bars import ProgressBars
 from rucket.model.errors import ConfigurationError, OperatingError
@@ -64,23 +57,21 @@ def restore(
     ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only count the changes.")] = False,
     yes: Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Restore a versioned bucket or a prefix to an earlier time. Press Ctrl-C to stop.
 
     The command shows the counts first. It only adds versions and delete markers, so you can undo
     it. Objects that are written after the command starts are kept.
     """
-    client, time = connect(endpoint, config), _absolute_time(to)
+    client, time = common.connect(), _absolute_time(to)
     query = {
         "x-rucket-restore": "",
         "time": time,
         "keep-new": str(keep_new).lower(),
         "include-uncertain": str(include_uncertain).lower(),
     }
-    is_json = output is Format.JSON
+    is_json = common.output is Format.JSON
     report, token = _collect(prefix_steps(client, "GET", place, query), "Counting")
     typer.echo(f"Objects in {place}, compared with {time}:", err=is_json)
     for name, label in (_CHANGES | _LEFT_ALONE | _SKIPPED).items():
@@ -94,8 +85,8 @@ def restore(
         if not yes and not typer.confirm("Make these changes?", err=True):
             raise OperatingError("nothing was restored")
         undo = ["rucket", "admin", "objects", "restore", place, "--to", report["undo_time"]]
-        undo += ["-e", endpoint] if endpoint else []
-        undo += ["-c", str(config)] if config else []
+        undo += ["-e", common.endpoint] if common.endpoint else []
+        undo += ["-c", str(common.config)] if common.config else []
         typer.echo(f"To undo: {shlex.join(undo)}", err=is_json)
         total = sum(numbers_of(report).values())
         try:

@@ -9,11 +9,8 @@ import typer
 
 from rucket.cli.admin.object_restore import restore
 from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
     Format,
-    FormatOption,
-    connect,
     exit_if_json,
     print_fields,
     print_json,
@@ -50,16 +47,11 @@ VersionsOption: TypeAlias = Annotated[
 
 @app.command()
 def usage(
-    place: BucketPrefixArgument,
-    *,
-    all_versions: VersionsOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    place: BucketPrefixArgument, *, all_versions: VersionsOption = False, common: CommonOptions
 ) -> None:
     """Show the number and size of the objects in a bucket or under a prefix."""
-    totals, _ = _count(connect(endpoint, config), place, all_versions=all_versions)
-    exit_if_json(totals, output)
+    totals, _ = _count(common.connect(), place, all_versions=all_versions)
+    exit_if_json(totals, common.output)
     fields = {"objects": totals["object_count"], "bytes": totals["size_bytes"]}
     if all_versions:
         fields["noncurrent versions"] = totals["noncurrent_count"]
@@ -74,15 +66,13 @@ def empty(
     *,
     all_versions: VersionsOption = False,
     yes: Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Delete the objects in a bucket or under a prefix. Press Ctrl-C to stop.
 
     Locked versions, and objects that are written after the command starts, are kept.
     """
-    client = connect(endpoint, config)
+    client = common.connect()
     found, token = _count(client, place, all_versions=all_versions)
     count = found["object_count"] + found["noncurrent_count"] + found["delete_marker_count"]
     size_bytes = found["size_bytes"] + found["noncurrent_size_bytes"]
@@ -99,7 +89,7 @@ def empty(
         if step["next_token"] and totals["deleted_count"] > reported_count:
             reported_count = totals["deleted_count"]
             typer.echo(f"Deleted {reported_count} of {count}.", err=True)
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         print_json({**totals, "failures": failures})
     else:
         typer.echo(f"Deleted {totals['deleted_count']} and kept {totals['kept_count']} {noun}.")
@@ -121,9 +111,8 @@ def share(
     version_id: Annotated[
         str | None, typer.Option(metavar="ID", help="Share this version of the object.")
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """Print a link that lets anyone download an object."""
     bucket, _, key = place.partition("/")
@@ -132,8 +121,8 @@ def share(
             f"{place} does not include an object key. Specify the object as BUCKET/KEY"
         )
     query = {"x-rucket-share": "", "expires": str(expires), **without_none(versionId=version_id)}
-    link = connect(endpoint, config).request("POST", bucket, key, prefix="", query=query)
-    exit_if_json(link, output)
+    link = common.connect().request("POST", bucket, key, prefix="", query=query)
+    exit_if_json(link, common.output)
     typer.echo(link["url"])
 
 

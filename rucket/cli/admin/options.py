@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import json
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 import typer
 
 from rucket.cli.admin.target import DEFAULT_ENDPOINT, open_admin_client
+from rucket.cli.command_group import OptionGroup
 from rucket.cli.output.terminal_text import one_line
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.runtime.system import SystemClock
@@ -29,26 +31,6 @@ class Format(enum.StrEnum):
     JSON = "json"
 
 
-EndpointOption: TypeAlias = Annotated[
-    str | None,
-    typer.Option(
-        "-e",
-        "--endpoint",
-        metavar="URL",
-        help=f"Server URL.  [default: from the settings, or {DEFAULT_ENDPOINT}]",
-    ),
-]
-ConfigOption: TypeAlias = Annotated[
-    Path | None,
-    typer.Option(
-        "-c",
-        "--config",
-        metavar="FILE",
-        help="Settings file that contains the server's address and root credentials.  [default: "
-        "./rucket.toml, else /etc/rucket/rucket.toml]",
-    ),
-]
-FormatOption: TypeAlias = Annotated[Format, typer.Option("-f", "--format", help="Output format.")]
 Column: TypeAlias = "str | Callable[[dict[str, Any]], object]"
 
 UserArgument: TypeAlias = Annotated[str, typer.Argument(metavar="USER", help="Name of the user.")]
@@ -66,9 +48,40 @@ SecretOption: TypeAlias = Annotated[
 ]
 
 
-def connect(endpoint: str | None, config: Path | None) -> AdminClient:
-    """Creates a client for the server selected by the options."""
-    return open_admin_client(endpoint, config, SystemClock())
+@dataclass(frozen=True)
+class ConnectionOptions(OptionGroup):
+    """The options that select a server and its credentials."""
+
+    endpoint: Annotated[
+        str | None,
+        typer.Option(
+            "-e",
+            "--endpoint",
+            metavar="URL",
+            help=f"Server URL.  [default: from the settings, or {DEFAULT_ENDPOINT}]",
+        ),
+    ] = None
+    config: Annotated[
+        Path | None,
+        typer.Option(
+            "-c",
+            "--config",
+            metavar="FILE",
+            help="Settings file that contains the server's address and root credentials.  "
+            "[default: ./rucket.toml, else /etc/rucket/rucket.toml]",
+        ),
+    ] = None
+
+    def connect(self) -> AdminClient:
+        """Creates a client for the selected server."""
+        return open_admin_client(self.endpoint, self.config, SystemClock())
+
+
+@dataclass(frozen=True)
+class CommonOptions(ConnectionOptions):
+    """The options of a command that sends requests to a server and prints the result."""
+
+    output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT
 
 
 def read_secret(is_requested: bool) -> dict[str, str]:  # noqa: FBT001 -- a CLI flag

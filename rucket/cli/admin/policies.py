@@ -7,15 +7,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import typer
 
-from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    print_fields,
-    print_json,
-)
+from rucket.cli.admin.options import CommonOptions, Format, print_fields, print_json
 from rucket.cli.command_group import command_group
 from rucket.model.errors import ConfigurationError
 
@@ -75,9 +67,7 @@ def simulate(
         bool,
         typer.Option("--exit-code", help="Exit with status 3 if the request would be refused."),
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Show whether a request would be allowed and which rule applies. Changes nothing."""
     bucket, _, key = resource.partition("/")
@@ -99,8 +89,8 @@ def simulate(
             raise ConfigurationError(
                 f"cannot read the file for --policy {policy}: {error}"
             ) from error
-    response = connect(endpoint, config).request("POST", "policy", "simulate", body=body)
-    _print_decision(response, output)
+    response = common.connect().request("POST", "policy", "simulate", body=body)
+    _print_decision(response, common.output)
     if exit_code and not response["allowed"]:
         raise typer.Exit(_EXIT_REFUSED)
 

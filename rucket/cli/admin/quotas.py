@@ -8,11 +8,8 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
+    CommonOptions,
+    ConnectionOptions,
     exit_if_json,
     pages,
     print_table,
@@ -52,9 +49,7 @@ def set_quota(
             help="Maximum number of objects. Use 'none' to remove the limit.",
         ),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Set the limits of a bucket. A limit that you omit keeps its value.
 
@@ -69,44 +64,31 @@ def set_quota(
         limits["max_objects"] = _limit("--objects", objects, "a whole number")
     if not limits:
         raise typer.BadParameter("specify --size, --objects or both")
-    response = connect(endpoint, config).request("PUT", "buckets", bucket, "quota", body=limits)
-    exit_if_json(response, output)
+    response = common.connect().request("PUT", "buckets", bucket, "quota", body=limits)
+    exit_if_json(response, common.output)
     _print([response])
 
 
 @app.command("show")
-def show(
-    bucket: BucketArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def show(bucket: BucketArgument, common: CommonOptions) -> None:
     """Show the limits and the usage of a bucket."""
-    response = connect(endpoint, config).request("GET", "buckets", bucket, "quota")
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "buckets", bucket, "quota")
+    exit_if_json(response, common.output)
     _print([response])
 
 
 @app.command("list")
-def list_quotas(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_quotas(common: CommonOptions) -> None:
     """List the buckets that have a quota, with their limits and usage."""
-    quotas = [
-        each for page in pages(connect(endpoint, config), "quotas") for each in page["quotas"]
-    ]
-    exit_if_json({"quotas": quotas}, output)
+    quotas = [each for page in pages(common.connect(), "quotas") for each in page["quotas"]]
+    exit_if_json({"quotas": quotas}, common.output)
     _print(quotas)
 
 
 @app.command("clear")
-def clear(
-    bucket: BucketArgument, endpoint: EndpointOption = None, config: ConfigOption = None
-) -> None:
+def clear(bucket: BucketArgument, common: ConnectionOptions) -> None:
     """Remove both limits of a bucket."""
-    connect(endpoint, config).request("DELETE", "buckets", bucket, "quota")
+    common.connect().request("DELETE", "buckets", bucket, "quota")
     typer.echo(f"removed the quota for bucket {bucket}")
 
 

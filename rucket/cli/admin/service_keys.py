@@ -12,12 +12,10 @@ import typer
 from rucket.cli.admin.options import (
     AccessKeyIdOption,
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
+    ConnectionOptions,
     Format,
-    FormatOption,
     SecretOption,
-    connect,
     exit_if_json,
     pages,
     print_fields,
@@ -79,9 +77,7 @@ def create_key(
     expires: _Expires = None,
     access_key_id: AccessKeyIdOption = None,
     secret_from_stdin: SecretOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Create a service key. The secret key is shown only once.
 
@@ -89,7 +85,7 @@ def create_key(
     """
     body = without_none(user=user, name=name, description=description, access_key_id=access_key_id)
     body |= _restrictions(policy, expires) | read_secret(secret_from_stdin)
-    _print_key(connect(endpoint, config).request("POST", _PATH, body=body), output)
+    _print_key(common.connect().request("POST", _PATH, body=body), common.output)
     typer.echo("Save the secret now: it can't be shown again.", err=True)
 
 
@@ -98,17 +94,15 @@ def list_keys(
     *,
     user: _User = None,
     of_all: Annotated[bool, typer.Option("--all", help="List the keys of all users.")] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """List service keys."""
     if of_all and user:
         raise typer.BadParameter("pass either --user or --all, but not both")
     query = without_none(user=user, all="true" if of_all else None)
-    found = pages(connect(endpoint, config), _PATH, query=query)
+    found = pages(common.connect(), _PATH, query=query)
     keys = [key for page in found for key in page["service_keys"]]
-    exit_if_json({"service_keys": keys}, output)
+    exit_if_json({"service_keys": keys}, common.output)
     columns: dict[str, Column] = {
         "ACCESS KEY": "access_key_id",
         "USER": "user",
@@ -122,14 +116,9 @@ def list_keys(
 
 
 @app.command("show")
-def show_key(
-    key: _Key,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def show_key(key: _Key, common: CommonOptions) -> None:
     """Show a service key."""
-    _print_key(connect(endpoint, config).request("GET", _PATH, key), output)
+    _print_key(common.connect().request("GET", _PATH, key), common.output)
 
 
 @app.command("update")
@@ -148,9 +137,7 @@ def update_key(
     ] = False,
     expires: _Expires = None,
     secret_from_stdin: SecretOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Change a service key. Only administrators can change the secret."""
     if no_policy and policy:
@@ -159,29 +146,29 @@ def update_key(
     body |= read_secret(secret_from_stdin) | ({"policy": None} if no_policy else {})
     if not body:
         raise typer.BadParameter("nothing to change: pass at least one option")
-    _print_key(connect(endpoint, config).request("PATCH", _PATH, key, body=body), output)
+    _print_key(common.connect().request("PATCH", _PATH, key, body=body), common.output)
 
 
 @app.command("disable")
-def disable_key(key: _Key, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
+def disable_key(key: _Key, common: ConnectionOptions) -> None:
     """Disable a service key and the sessions that it has started."""
-    connect(endpoint, config).request("PATCH", _PATH, key, body={"disabled": True})
+    common.connect().request("PATCH", _PATH, key, body={"disabled": True})
     typer.echo(
         f"Service key {key} is disabled. To undo this, run `rucket admin service-key enable {key}`"
     )
 
 
 @app.command("enable")
-def enable_key(key: _Key, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
+def enable_key(key: _Key, common: ConnectionOptions) -> None:
     """Enable a disabled service key."""
-    connect(endpoint, config).request("PATCH", _PATH, key, body={"disabled": False})
+    common.connect().request("PATCH", _PATH, key, body={"disabled": False})
     typer.echo(f"Service key {key} is enabled.")
 
 
 @app.command("delete")
-def delete_key(key: _Key, endpoint: EndpointOption = None, config: ConfigOption = None) -> None:
+def delete_key(key: _Key, common: ConnectionOptions) -> None:
     """Delete a service key."""
-    connect(endpoint, config).request("DELETE", _PATH, key)
+    common.connect().request("DELETE", _PATH, key)
     typer.echo(f"Service key {key} was deleted.")
 
 

@@ -6,15 +6,7 @@ from typing import Annotated, Final
 
 import typer
 
-from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    exit_if_json,
-    without_none,
-)
+from rucket.cli.admin.options import CommonOptions, exit_if_json, without_none
 from rucket.cli.command_group import command_group
 
 _EPILOG: Final = """Revoking a session also revokes the sessions derived from it. Examples:
@@ -56,16 +48,15 @@ def revoke(
             "`sub`, `preferred_username` or `email` claim.",
         ),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """End existing sessions. New sessions can still be started."""
     selection = without_none(
         access_key_id=access_key_id, user=user, role_arn=role_arn, issuer=issuer, subject=subject
     )
-    response = connect(endpoint, config).request("POST", "sessions", "revoke", body=selection)
-    exit_if_json(response, output)
+    response = common.connect().request("POST", "sessions", "revoke", body=selection)
+    exit_if_json(response, common.output)
     typer.echo("The matching sessions have been revoked.")
     if subject is not None:
         typer.echo(

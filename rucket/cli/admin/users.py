@@ -9,13 +9,11 @@ import typer
 from rucket.cli.admin.options import (
     AccessKeyIdOption,
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
+    ConnectionOptions,
     Format,
-    FormatOption,
     SecretOption,
     UserArgument,
-    connect,
     exit_if_json,
     print_fields,
     print_json,
@@ -35,14 +33,10 @@ access_keys = command_group("access-key", "List, create and delete the access ke
 
 
 @app.command("list")
-def list_users(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_users(common: CommonOptions) -> None:
     """List all users, starting with the users in the configuration file."""
-    response = connect(endpoint, config).request("GET", "users")
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "users")
+    exit_if_json(response, common.output)
     columns: dict[str, Column] = {
         "NAME": "name",
         "SOURCE": lambda user: user["source"] + (" (disabled)" if user.get("disabled") else ""),
@@ -55,14 +49,9 @@ def list_users(
 
 
 @app.command("show")
-def show_user(
-    user: UserArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def show_user(user: UserArgument, common: CommonOptions) -> None:
     """Show a user."""
-    _print_user(connect(endpoint, config).request("GET", "users", user), output)
+    _print_user(common.connect().request("GET", "users", user), common.output)
 
 
 @app.command("create")
@@ -82,9 +71,7 @@ def create_user(
     ] = False,
     access_key_id: AccessKeyIdOption = None,
     secret_from_stdin: SecretOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Create a user with an access key. The secret key is shown only once."""
     body = without_none(
@@ -97,9 +84,9 @@ def create_user(
     body |= read_secret(secret_from_stdin)
     if no_access_key:
         body["create_access_key"] = False
-    response = connect(endpoint, config).request("POST", "users", body=body)
-    _print_user(response, output)
-    if output is Format.TEXT and not no_access_key:
+    response = common.connect().request("POST", "users", body=body)
+    _print_user(response, common.output)
+    if common.output is Format.TEXT and not no_access_key:
         print_new_access_key(response)
 
 
@@ -110,39 +97,34 @@ def update_user(
     email: Annotated[
         str | None, typer.Option(help="Email address, which must be unique. Use '' to remove it.")
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """Change a user's display name or e-mail address."""
     body = without_none(display_name=display_name, email=email)
     if not body:
         raise typer.BadParameter("nothing to change: pass --display-name or --email")
-    _print_user(connect(endpoint, config).request("PATCH", "users", user, body=body), output)
+    _print_user(common.connect().request("PATCH", "users", user, body=body), common.output)
 
 
 @app.command("disable")
-def disable_user(
-    user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
-) -> None:
+def disable_user(user: UserArgument, common: ConnectionOptions) -> None:
     """Disable a whole account, or the IAM user ACCOUNT_ID/NAME.
 
     Access keys, service keys, sessions and share links stop working. A name that is not an account
     refers to an IAM user in your own account.
     """
-    _set_status(connect(endpoint, config), user, is_disabled=True)
+    _set_status(common.connect(), user, is_disabled=True)
     typer.echo(f"user {user} is disabled. To undo this, run `rucket admin user enable {user}`")
 
 
 @app.command("enable")
-def enable_user(
-    user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
-) -> None:
+def enable_user(user: UserArgument, common: ConnectionOptions) -> None:
     """Enable an account, or the IAM user ACCOUNT_ID/NAME.
 
     Access keys and service keys work again. Earlier sessions and share links stay revoked.
     """
-    _set_status(connect(endpoint, config), user, is_disabled=False)
+    _set_status(common.connect(), user, is_disabled=False)
     typer.echo(f"user {user} is enabled")
 
 
@@ -163,11 +145,9 @@ def _set_status(client: AdminClient, user: str, *, is_disabled: bool) -> None:
 
 
 @app.command("delete")
-def delete_user(
-    user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
-) -> None:
+def delete_user(user: UserArgument, common: ConnectionOptions) -> None:
     """Delete a user and the user's access keys. The user must not own any buckets."""
-    connect(endpoint, config).request("DELETE", "users", user)
+    common.connect().request("DELETE", "users", user)
     typer.echo(f"deleted user {user}")
 
 
@@ -192,15 +172,10 @@ def _access_keys(user: dict[str, Any]) -> str:
 
 
 @access_keys.command("list")
-def list_access_keys(
-    user: UserArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_access_keys(user: UserArgument, common: CommonOptions) -> None:
     """List the access keys of a user."""
-    response = connect(endpoint, config).request("GET", "users", user, "access-keys")
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "users", user, "access-keys")
+    exit_if_json(response, common.output)
     print_table(response["access_keys"], {"ACCESS KEY": "access_key_id"})
 
 
@@ -210,14 +185,12 @@ def create_access_key(
     *,
     access_key_id: AccessKeyIdOption = None,
     secret_from_stdin: SecretOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Create another access key for a user. The secret key is shown only once."""
     body = without_none(access_key_id=access_key_id) | read_secret(secret_from_stdin)
-    response = connect(endpoint, config).request("POST", "users", user, "access-keys", body=body)
-    exit_if_json(response, output)
+    response = common.connect().request("POST", "users", user, "access-keys", body=body)
+    exit_if_json(response, common.output)
     print_new_access_key(response)
 
 
@@ -225,9 +198,8 @@ def create_access_key(
 def delete_access_key(
     user: UserArgument,
     access_key_id: Annotated[str, typer.Argument(metavar="ID", help="ID of the access key.")],
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
+    common: ConnectionOptions,
 ) -> None:
     """Delete an access key. Requests signed with it are then rejected."""
-    connect(endpoint, config).request("DELETE", "users", user, "access-keys", access_key_id)
+    common.connect().request("DELETE", "users", user, "access-keys", access_key_id)
     typer.echo(f"deleted access key {access_key_id}")

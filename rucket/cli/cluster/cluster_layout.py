@@ -8,16 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
-from rucket.cli.admin.options import (
-    Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    exit_if_json,
-    print_table,
-)
+from rucket.cli.admin.options import Column, CommonOptions, exit_if_json, print_table
 from rucket.cli.output.tolerance_text import describe_margin
 from rucket.console.formatting import format_bytes
 
@@ -42,23 +33,22 @@ def layout(
         Unit | None,
         typer.Option("--fragments-per", help="The value of cluster.fragments_per to preview."),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """Preview a change of cluster.fragments_per, or show the progress of a conversion.
 
     The command changes nothing. It shows the usable space, the data to rewrite, the failures that a
     healthy cluster survives, and the next step. It reads the metadata of all objects.
     """
-    plan = connect(endpoint, config).request(
+    plan = common.connect().request(
         "GET",
         "layout",
         prefix=CLUSTER_PREFIX,
         query={"fragments_per": unit or ""},
         timeout_s=FULL_SCAN_TIMEOUT_S,
     )
-    exit_if_json(plan, output)
+    exit_if_json(plan, common.output)
     is_change = plan["before"]["fragments_per"] != plan["after"]["fragments_per"]
     before, after = _describe(plan["before"]), _describe(plan["after"])
     rows = [{"property": name, "now": before[name], "after": after[name]} for name in before]

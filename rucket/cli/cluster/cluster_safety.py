@@ -7,16 +7,7 @@ from typing import Annotated, Any, Final, TypeAlias
 import typer
 
 from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
-from rucket.cli.admin.options import (
-    Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    print_json,
-    print_table,
-)
+from rucket.cli.admin.options import Column, CommonOptions, Format, print_json, print_table
 from rucket.cli.output.tolerance_text import print_tolerance
 
 OK_TO_STOP_EPILOG: Final = """\b
@@ -40,24 +31,19 @@ NodesArgument: TypeAlias = Annotated[
 ]
 
 
-def ok_to_stop(
-    names: NodesArgument,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def ok_to_stop(names: NodesArgument, common: CommonOptions) -> None:
     """Check whether the cluster can serve reads and writes without these nodes or devices.
 
     The exit code is 0 if it can, and 1 if it cannot or if the check fails.
     """
-    response = connect(endpoint, config).request(
+    response = common.connect().request(
         "GET",
         "ok-to-stop",
         prefix=CLUSTER_PREFIX,
         query={"nodes": ",".join(names)},
         timeout_s=FULL_SCAN_TIMEOUT_S,
     )
-    _print_verdict(response, "OK to stop", output)
+    _print_verdict(response, "OK to stop", common.output)
 
 
 def safe_to_destroy(
@@ -73,9 +59,7 @@ def safe_to_destroy(
             ),
         ),
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Check whether the data on these nodes or devices can be erased.
 
@@ -83,28 +67,24 @@ def safe_to_destroy(
     or replica elsewhere. The exit code is 0 if it is safe, and 1 if it is not or if the check
     fails.
     """
-    response = connect(endpoint, config).request(
+    response = common.connect().request(
         "GET",
         "safe-to-destroy",
         prefix=CLUSTER_PREFIX,
         query={"nodes": ",".join(names), "strict": str(is_strict).lower()},
         timeout_s=FULL_SCAN_TIMEOUT_S,
     )
-    _print_verdict(response, "safe to destroy", output)
+    _print_verdict(response, "safe to destroy", common.output)
 
 
-def lost_objects(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def lost_objects(common: CommonOptions) -> None:
     """List the objects that have too few fragments or replicas to be read.
 
     Such an object is reported as lost if all nodes have responded, and as unavailable if a node
     that is down may hold the missing data. The exit code is 0 if there are no such objects, and 1
     otherwise.
     """
-    client, after = connect(endpoint, config), ""
+    client, after = common.connect(), ""
     found: dict[tuple[str, ...], dict[str, Any]] = {}
     while True:
         page = client.request(
@@ -119,7 +99,7 @@ def lost_objects(
         if not (after := page["next"]):
             break
     objects = [found[name] for name in sorted(found)]
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         print_json({"objects": objects})
     elif objects:
         print_table(objects, _columns() | {"state": _state})

@@ -11,11 +11,8 @@ import typer
 from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
     Format,
-    FormatOption,
-    connect,
     exit_if_json,
     print_fields,
     print_json,
@@ -94,17 +91,13 @@ DryRunOption: TypeAlias = Annotated[
 
 
 @app.command(epilog=_EPILOG)
-def status(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def status(common: CommonOptions) -> None:
     """Show the leader and each node's role and clock offset, as seen by the queried node.
 
     Only the leader knows how many log entries each node is behind, so query the leader for that.
     """
-    response = connect(endpoint, config).request("GET", "status", prefix=CLUSTER_PREFIX)
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "status", prefix=CLUSTER_PREFIX)
+    exit_if_json(response, common.output)
     fields = {
         "queried": response["node"],
         "leader": response["leader"] or _NO_LEADER,
@@ -128,17 +121,13 @@ def status(
 
 
 @app.command("list-nodes")
-def list_nodes(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def list_nodes(common: CommonOptions) -> None:
     """List the nodes of the cluster with their missing and surplus replicas and fragments.
 
     Only the leader knows how many log entries each node is behind, so query the leader for that.
     """
-    response = connect(endpoint, config).request("GET", "nodes", prefix=CLUSTER_PREFIX)
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "nodes", prefix=CLUSTER_PREFIX)
+    exit_if_json(response, common.output)
     columns: dict[str, Column] = {
         "node": "name",
         "address": "address",
@@ -188,9 +177,7 @@ def add_node(
         ),
     ] = True,
     is_planned: DryRunOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Add a node to the cluster.
 
@@ -204,8 +191,8 @@ def add_node(
             f"{node!r} must have the form NAME=HOST:PORT. Use a value such as node-4=10.0.0.4:9002"
         )
     body = {"name": name, "address": address, "may_vote": may_vote, "dry_run": is_planned}
-    response = connect(endpoint, config).request("POST", "nodes", body=body, prefix=CLUSTER_PREFIX)
-    _print_change(response, "has been added to the cluster", output)
+    response = common.connect().request("POST", "nodes", body=body, prefix=CLUSTER_PREFIX)
+    _print_change(response, "has been added to the cluster", common.output)
 
 
 @app.command("remove-node", epilog=_REMOVE_EPILOG)
@@ -217,9 +204,7 @@ def remove_node(
         typer.Option("--force", help="Remove a lost node. Data stored only on that node is lost."),
     ] = False,
     is_planned: DryRunOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Remove a node from the cluster.
 
@@ -228,7 +213,7 @@ def remove_node(
     other nodes are reachable and the `safe-to-destroy` check passes.
     """
     query = {"force": str(is_lost).lower(), "dry_run": str(is_planned).lower()}
-    client = connect(endpoint, config)
+    client = common.connect()
     response = client.request(
         "DELETE",
         "nodes",
@@ -240,7 +225,7 @@ def remove_node(
     _print_change(
         response,
         "has been removed" if is_lost else "is leaving the cluster",
-        output,
+        common.output,
     )
     if not (is_lost or response.get("is_there", True)):
         typer.echo(
@@ -269,9 +254,7 @@ def maintenance(
         ),
     ] = "",
     is_over: Annotated[bool, typer.Option("--end", help="End the maintenance window.")] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Start a maintenance window for a node, so that its replicas are not rebuilt elsewhere.
 
@@ -283,10 +266,10 @@ def maintenance(
             "pass either the length of the maintenance window (--for 2h) or --end"
         )
     body = {"duration_s": 0 if is_over else _parse_duration_s(duration)}
-    response = connect(endpoint, config).request(
+    response = common.connect().request(
         "POST", "nodes", name, "maintenance", body=body, prefix=CLUSTER_PREFIX
     )
-    exit_if_json(response, output)
+    exit_if_json(response, common.output)
     if is_over:
         typer.echo(f"{name} is no longer in maintenance")
     else:
@@ -297,9 +280,7 @@ def maintenance(
 
 @app.command("finish-upgrade", epilog=_FINISH_EPILOG)
 def finish_upgrade(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
     *,
     dry_run: Annotated[
         bool,
@@ -315,8 +296,8 @@ def finish_upgrade(
     command is needed only if storage.finish_upgrades is manual.
     """
     method = "GET" if dry_run else "POST"
-    response = connect(endpoint, config).request(method, "upgrade", prefix=CLUSTER_PREFIX)
-    exit_if_json(response, output)
+    response = common.connect().request(method, "upgrade", prefix=CLUSTER_PREFIX)
+    exit_if_json(response, common.output)
     if response["is_finished"]:
         typer.echo(
             f"the upgrade is finalized, and the cluster version is {response['cluster_version']}"
@@ -336,17 +317,15 @@ def locate(
         str | None,
         typer.Option("--version-id", help="Version ID of the object.  [default: the newest]"),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Show which nodes store an object's replicas or fragments, and which nodes should."""
     query = {"bucket": bucket, "key": key}
     if version_id is not None:
         query["version_id"] = version_id
-    client = connect(endpoint, config)
+    client = common.connect()
     response = client.request("GET", "objects", prefix=CLUSTER_PREFIX, query=query)
-    exit_if_json(response, output)
+    exit_if_json(response, common.output)
     if response["is_inline"]:
         typer.echo("the object is stored inline with the metadata, on all nodes")
         return
@@ -372,9 +351,7 @@ def rebalance(
         bool | None,
         typer.Option("--pause/--resume", help="Pause or resume moving replicas between nodes."),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Show the rebalancing and repair backlog, or pause and resume rebalancing.
 
@@ -383,13 +360,13 @@ def rebalance(
 
     While rebalancing is paused, under-replicated objects are still repaired.
     """
-    client = connect(endpoint, config)
+    client = common.connect()
     if is_paused is None:
         response = client.request("GET", "rebalance", prefix=CLUSTER_PREFIX)
     else:
         body = {"paused": is_paused}
         response = client.request("POST", "rebalance", body=body, prefix=CLUSTER_PREFIX)
-    exit_if_json(response, output)
+    exit_if_json(response, common.output)
     print_fields({"moving": "paused" if response["is_paused"] else "active"})
     typer.echo()
     rows = [

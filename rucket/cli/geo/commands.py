@@ -8,11 +8,9 @@ import typer
 
 from rucket.cli.admin.options import (
     Column,
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
+    ConnectionOptions,
     Format,
-    FormatOption,
-    connect,
     exit_if_json,
     print_fields,
     print_json,
@@ -60,18 +58,14 @@ _BUCKET_EPILOG = """\b
 
 
 @app.command(epilog=_STATUS_EPILOG)
-def status(
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def status(common: CommonOptions) -> None:
     """Show the replication backlog and lag from this region to each of the other regions.
 
     Query each region separately to see its outgoing replication. When the column `permissions`
     shows `current`, your changes to users, keys and policies work in that region.
     """
-    response = connect(endpoint, config).request("GET", "status", prefix=PREFIX)
-    exit_if_json(response, output)
+    response = common.connect().request("GET", "status", prefix=PREFIX)
+    exit_if_json(response, common.output)
     region = response["region"]
     joined = (
         "yes"
@@ -127,21 +121,15 @@ app.command(epilog=RESOLVE_EPILOG)(resolve)
 
 
 @app.command(epilog=_JOIN_EPILOG)
-def join(
-    *,
-    is_confirmed: ConfirmedOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
-) -> None:
+def join(*, is_confirmed: ConfirmedOption = False, common: CommonOptions) -> None:
     """Merge this region's existing objects with the objects of the other regions.
 
     Buckets with the same name and owner are merged. If a key exists on both sides, the newer object
     becomes current and the older object is kept. See `rucket geo conflicts`.
     """
     body = {"dry_run": not is_confirmed}
-    response = connect(endpoint, config).request("POST", "join", body=body, prefix=PREFIX)
-    exit_if_json(response, output)
+    response = common.connect().request("POST", "join", body=body, prefix=PREFIX)
+    exit_if_json(response, common.output)
     fields = {
         "region": response["region"],
         "buckets": ", ".join(response["buckets"]) or "none",
@@ -163,12 +151,11 @@ def conflicts(
         str,
         typer.Option("--bucket", metavar="NAME", help="List only the conflicts in this bucket."),
     ] = "",
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """List the object versions that were in conflict with a write or deletion in another region."""
-    client = connect(endpoint, config)
+    client = common.connect()
     versions: list[dict[str, Any]] = []
     after = ""
     while True:
@@ -178,7 +165,7 @@ def conflicts(
         after = response["next_after"]
         if not after:
             break
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         renames = {kind: response.get(kind, []) for kind in ("buckets", "users")}
         print_json({"versions": versions, **renames})
         return
@@ -220,12 +207,11 @@ def restore(
     conflict_id: Annotated[
         str, typer.Argument(metavar="ID", help="Conflict ID, as shown by `rucket geo conflicts`.")
     ],
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
+    common: ConnectionOptions,
 ) -> None:
     """Make a conflicting version the current version in all regions."""
     body = {"bucket": bucket, "key": key, "id": conflict_id}
-    connect(endpoint, config).request("POST", "conflicts", "restore", body=body, prefix=PREFIX)
+    common.connect().request("POST", "conflicts", "restore", body=body, prefix=PREFIX)
     typer.echo(f"{bucket}/{key} has been restored")
 
 
@@ -249,17 +235,16 @@ def bucket(
             help="Read routing policy, which determines the region that serves each read.",
         ),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    *,
+    common: CommonOptions,
 ) -> None:
     """Show or change a bucket's home region, consistency level and read routing."""
-    client = connect(endpoint, config)
+    client = common.connect()
     change = without_none(home_region=home, consistency=consistency, reads=reads)
     if change:
         response = client.request("PUT", "buckets", name, body=change, prefix=PREFIX)
     else:
         response = client.request("GET", "buckets", name, prefix=PREFIX)
-    exit_if_json(response, output)
+    exit_if_json(response, common.output)
     names = ("bucket", "home region", "consistency", "reads")
     print_fields({name: response[name.replace(" ", "_")] for name in names})

@@ -9,16 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from rucket.cli.admin.options import (
-    Column,
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    print_json,
-    print_table,
-)
+from rucket.cli.admin.options import Column, CommonOptions, Format, print_json, print_table
 from rucket.cli.output.terminal_text import one_line
 from rucket.cli.server_options import ConfirmedOption
 from rucket.model.errors import OperatingError
@@ -72,10 +63,8 @@ def verify(
             "from the last progress in checking the stored data.",
         ),
     ] = None,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
     *,
+    common: CommonOptions,
     reads_data: Annotated[
         bool,
         typer.Option("--data", help="Also read all data in each region, and check its digests."),
@@ -99,13 +88,13 @@ def verify(
     if rate_limit is not None and not reads_data:
         raise typer.BadParameter("--rate-limit applies only together with --data")
     body = {"data": True, "max_bytes_per_s": _parse_rate(rate_limit)} if reads_data else {}
-    client = connect(endpoint, config)
+    client = common.connect()
     try:
         view = _compare(client, "verify", body, timeout_s)
     except OperatingError as error:
         typer.echo(f"rucket: the result is unknown: {error}", err=True)
         raise typer.Exit(_EXIT_UNKNOWN) from error
-    _report(view, output, reads_data=reads_data)
+    _report(view, common.output, reads_data=reads_data)
 
 
 def resolve(
@@ -126,9 +115,7 @@ def resolve(
     ] = None,
     is_confirmed: ConfirmedOption = False,
     timeout_s: TimeoutOption = _TIMEOUT_S,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Keep or delete the versions that `rucket geo verify` reports as undecided.
 
@@ -139,11 +126,11 @@ def resolve(
     scope = {field: value for field, value in named.items() if value is not None}
     if not all(scope.values()):
         raise typer.BadParameter("the bucket, key and version ID must not be empty")
-    client = connect(endpoint, config)
+    client = common.connect()
     if not is_confirmed:
         peers = client.request("GET", "verify", prefix=PREFIX)["regions"]
         gaps = [gap for peer in peers for gap in peer["gaps"] if scope.items() <= gap.items()]
-        if output is Format.JSON:
+        if common.output is Format.JSON:
             print_json({"gaps": gaps, "unlisted": _unlisted_count(peers)})
         else:
             _print_gaps(gaps, _unlisted_count(peers))
@@ -153,7 +140,7 @@ def resolve(
     if view["result"] == "undecided":
         # A pass in the other direction may have finished before the decision took effect.
         view = _compare(client, "verify", {}, timeout_s)
-    _report(view, output)
+    _report(view, common.output)
 
 
 def format_time(time_ms: int) -> str:

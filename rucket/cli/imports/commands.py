@@ -9,14 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    connect,
-    print_json,
-)
+from rucket.cli.admin.options import CommonOptions, Format, print_json
 from rucket.cli.command_group import command_group
 from rucket.cli.imports.comparison import (
     COMPARE_EPILOG,
@@ -105,9 +98,7 @@ def import_settings(
             "expire idle uploads. Without this option, they do both, as on MinIO.",
         ),
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Import users, groups, policies, keys and buckets from a MinIO server's export archives."""
     # These modules load the IAM service, which would delay the start of every object import.
@@ -120,7 +111,7 @@ def import_settings(
     dry_run |= compare
     identities, buckets = read_exports(archives)
     try:
-        destination = Destination(connect(endpoint, config), SystemRandom(), is_dry_run=dry_run)
+        destination = Destination(common.connect(), SystemRandom(), is_dry_run=dry_run)
     except RefusedError as error:
         raise OperatingError(
             f"the server refused the import: {error}. Check that the endpoint is a Rucket server, "
@@ -128,7 +119,7 @@ def import_settings(
         ) from error
 
     def print_item(item: Item) -> None:
-        if output is Format.TEXT:
+        if common.output is Format.TEXT:
             typer.echo(
                 printable(f"{_label(item.status, dry_run=dry_run):<12}  {item.kind} {item.name}")
             )
@@ -164,7 +155,7 @@ def import_settings(
         else:
             warnings.append(printable(f"{item.kind} {item.name}: {item.notes[0]}"))
     counts = Counter(item.status for item in report.items)
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         print_json(
             {
                 "dry_run": dry_run,

@@ -10,24 +10,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 import msgspec
 import typer
 
-from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
-    Format,
-    FormatOption,
-    format_timestamp,
-    print_json,
-)
+from rucket.cli.admin.options import CommonOptions, Format, format_timestamp, print_json
 from rucket.cli.imports.connections import (
-    DEFAULT_REGION,
-    ListingTimeoutOption,
-    RequesterPaysOption,
-    RetrySecondsOption,
-    SourceCaOption,
     SourceEndpoint,
-    SourceProfileOption,
-    SourceRegionOption,
-    SourceRoleOption,
+    SourceOptions,
     SourceUrlArgument,
     with_rucket,
 )
@@ -40,7 +26,6 @@ from rucket.migration.objects.comparison import (
     ComparisonReport,
     Difference,
 )
-from rucket.migration.objects.connection import LISTING_TIMEOUT_S, OUTAGE_S_MAX
 from rucket.migration.objects.passes import ObjectImport
 from rucket.migration.objects.report import PAGE_SIZE, PROBLEMS_KEPT, BucketReport, Options
 from rucket.migration.objects.source_listing import list_buckets
@@ -97,32 +82,15 @@ def compare_objects(
     ] = "",
     current_only: _CurrentOnlyOption = False,
     page_size: _PageSizeOption = PAGE_SIZE,
-    retry_seconds: RetrySecondsOption = OUTAGE_S_MAX,
-    listing_timeout: ListingTimeoutOption = LISTING_TIMEOUT_S,
-    source_region: SourceRegionOption = DEFAULT_REGION,
-    source_ca: SourceCaOption = None,
-    source_profile: SourceProfileOption = None,
-    source_role: SourceRoleOption = None,
-    requester_pays: RequesterPaysOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    source_options: SourceOptions,
+    common: CommonOptions,
 ) -> None:
     """List the versions of another store that Rucket lacks. This also works after --finish."""
     names = parse_buckets(buckets or [])
     options = Options(
         is_dry_run=True, prefix=prefix, is_current_only=current_only, page_size=page_size
     )
-    origin = SourceEndpoint(
-        source_url,
-        region=source_region,
-        ca_file=source_ca,
-        profile=source_profile,
-        role_arn=source_role,
-        pays_requests=requester_pays,
-        retry_s=retry_seconds,
-        listing_timeout_s=listing_timeout,
-    )
+    origin = SourceEndpoint(source_url, source_options)
 
     async def run(target: S3Connection, stack: ExitStack) -> list[ComparisonReport]:
         source = origin.open(stack)
@@ -134,7 +102,7 @@ def compare_objects(
         def show(difference: Difference) -> None:
             if file is not None and difference.status == "missing":
                 file.write(msgspec.json.encode(difference) + b"\n")
-            if output is Format.TEXT:
+            if common.output is Format.TEXT:
                 _print_version(difference.status, difference)
 
         with ImportProgress(SystemClock()) as progress:
@@ -142,13 +110,13 @@ def compare_objects(
             return [await BucketComparison(job, *each, show).compare() for each in chosen.items()]
 
     try:
-        reports = with_rucket(endpoint, config, run)
+        reports = with_rucket(common, run)
     except OSError as error:
         if save is None or isinstance(error, BrokenPipeError):
             raise
         raise OperatingError(f"cannot write --save {save}: {error}") from error
     has_missing = any(each.missing for each in reports)
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         note = MAY_BE_DELETED if has_missing else ""
         print_json({"buckets": msgspec.to_builtins(reports), "note": note})
     else:
@@ -206,16 +174,8 @@ def copy_versions(
         ),
     ] = False,
     page_size: _PageSizeOption = PAGE_SIZE,
-    retry_seconds: RetrySecondsOption = OUTAGE_S_MAX,
-    listing_timeout: ListingTimeoutOption = LISTING_TIMEOUT_S,
-    source_region: SourceRegionOption = DEFAULT_REGION,
-    source_ca: SourceCaOption = None,
-    source_profile: SourceProfileOption = None,
-    source_role: SourceRoleOption = None,
-    requester_pays: RequesterPaysOption = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    source_options: SourceOptions,
+    common: CommonOptions,
 ) -> None:
     """Add selected versions to a bucket whose import has ended."""
     ((old, new),) = parse_buckets([bucket]).items()
@@ -238,20 +198,11 @@ def copy_versions(
         has_opaque_etags=opaque_etags,
         page_size=page_size,
     )
-    origin = SourceEndpoint(
-        source_url,
-        region=source_region,
-        ca_file=source_ca,
-        profile=source_profile,
-        role_arn=source_role,
-        pays_requests=requester_pays,
-        retry_s=retry_seconds,
-        listing_timeout_s=listing_timeout,
-    )
+    origin = SourceEndpoint(source_url, source_options)
     versions: list[Difference] = []
 
     def show(version: Difference) -> None:
-        if output is Format.TEXT:
+        if common.output is Format.TEXT:
             _print_version("copying" if apply else "would copy", version)
         elif len(versions) < PROBLEMS_KEPT:
             versions.append(version)
@@ -261,8 +212,8 @@ def copy_versions(
             job = ObjectImport(origin.open(stack), target, options, progress)
             return await BucketComparison(job, old, new, show).copy(selected())
 
-    report = with_rucket(endpoint, config, run)
-    if output is Format.JSON:
+    report = with_rucket(common, run)
+    if common.output is Format.JSON:
         result = {"bucket": asdict(report), "versions": msgspec.to_builtins(versions)}
         print_json({"dry_run": not apply, **result, "note": MAY_BE_DELETED})
     else:

@@ -6,6 +6,7 @@ import asyncio
 import gc
 import os
 from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 from urllib.request import getproxies
@@ -13,10 +14,15 @@ from urllib.request import getproxies
 import typer
 import uvloop
 
-from rucket.cli.admin.options import connect
+from rucket.cli.command_group import OptionGroup
 from rucket.config.endpoints import read_server_url
 from rucket.migration.aws_credentials import AwsCredentials, checked_credentials
-from rucket.migration.objects.connection import RejectedError, S3Connection
+from rucket.migration.objects.connection import (
+    LISTING_TIMEOUT_S,
+    OUTAGE_S_MAX,
+    RejectedError,
+    S3Connection,
+)
 from rucket.migration.objects.renewal import Renewal
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.clients.client_tls import create_client_context
@@ -30,11 +36,11 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Awaitable, Callable
 
+    from rucket.cli.admin.options import ConnectionOptions
     from rucket.wire.sigv4.signer import SigningCredentials
 
 T = TypeVar("T")
 
-DEFAULT_REGION: Final = "us-east-1"
 _TIMEOUT_S: Final = 60.0
 _CONNECTING_THREADS: Final = 8
 _COLLECTOR_THRESHOLD: Final = 50_000
@@ -43,56 +49,52 @@ _COLLECTOR_THRESHOLD: Final = 50_000
 _SOURCE_KEY: Final = "RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY"
 
 SourceUrlArgument = Annotated[str, typer.Argument(metavar="URL", help="S3 endpoint of the source.")]
-RetrySecondsOption = Annotated[
-    int, typer.Option(metavar="N", min=0, help="How long to retry while a store is down.")
-]
-ListingTimeoutOption = Annotated[
-    int,
-    typer.Option(
-        metavar="SECONDS", min=1, help="How long to wait for a page of the source's listing."
-    ),
-]
-SourceRegionOption = Annotated[
-    str, typer.Option(metavar="NAME", help="Region of the source, unless it reports another.")
-]
-SourceCaOption = Annotated[
-    Path | None, typer.Option(metavar="FILE", help="CA certificates of the source, as PEM.")
-]
-SourceProfileOption = Annotated[
-    str | None,
-    typer.Option(metavar="NAME", help="AWS profile that supplies the source's credentials."),
-]
-SourceRoleOption = Annotated[
-    str | None,
-    typer.Option(metavar="ARN", help="AWS role to assume with the source's key or profile."),
-]
-RequesterPaysOption = Annotated[
-    bool,
-    typer.Option("--requester-pays", help="Accept the charges for reading Requester Pays buckets."),
-]
+
+
+@dataclass(frozen=True)
+class SourceOptions(OptionGroup):
+    """The options that configure the connection to a source."""
+
+    retry_seconds: Annotated[
+        int, typer.Option(metavar="N", min=0, help="How long to retry while a store is down.")
+    ] = OUTAGE_S_MAX
+    listing_timeout: Annotated[
+        int,
+        typer.Option(
+            metavar="SECONDS", min=1, help="How long to wait for a page of the source's listing."
+        ),
+    ] = LISTING_TIMEOUT_S
+    source_region: Annotated[
+        str, typer.Option(metavar="NAME", help="Region of the source, unless it reports another.")
+    ] = "us-east-1"
+    source_ca: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="CA certificates of the source, as PEM.")
+    ] = None
+    source_profile: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="AWS profile that supplies the source's credentials."),
+    ] = None
+    source_role: Annotated[
+        str | None,
+        typer.Option(metavar="ARN", help="AWS role to assume with the source's key or profile."),
+    ] = None
+    requester_pays: Annotated[
+        bool,
+        typer.Option(
+            "--requester-pays", help="Accept the charges for reading Requester Pays buckets."
+        ),
+    ] = False
 
 
 class SourceEndpoint:
     """The address and credentials of a source. Invalid options raise `ConfigurationError`."""
 
-    def __init__(
-        self,
-        url: str,
-        *,
-        region: str,
-        ca_file: Path | None,
-        profile: str | None,
-        role_arn: str | None,
-        pays_requests: bool,
-        retry_s: int,
-        listing_timeout_s: int,
-    ) -> None:
+    def __init__(self, url: str, options: SourceOptions) -> None:
         _check_source_url(url)
-        self._url = url
-        self._tls = _source_tls(url, ca_file)
-        self._pays_requests = pays_requests
-        self._retry_s = retry_s
-        self._listing_timeout_s = listing_timeout_s
+        self._url, self._options = url, options
+        self._tls = _source_tls(url, options.source_ca)
+        region, profile = options.source_region, options.source_profile
+        role_arn = options.source_role
         key = None if profile else _key_from_variables(region)
         self._aws = AwsCredentials(profile or "", role_arn or "", region, key)
         self._is_renewable = bool(profile or role_arn)
@@ -108,19 +110,17 @@ class SourceEndpoint:
         elif self._credentials.session_token:
             source.credentials_hint += ". Use --source-profile to renew expiring credentials"
         source.tls_hint = "Check the URL, and pass a private CA's certificate with --source-ca"
-        source.outage_s_max = self._retry_s
-        source.listing_timeout_s = self._listing_timeout_s
-        source.pays_requests = self._pays_requests
+        source.outage_s_max = self._options.retry_seconds
+        source.listing_timeout_s = self._options.listing_timeout
+        source.pays_requests = self._options.requester_pays
         return source
 
 
 def with_rucket(
-    endpoint: str | None,
-    config: Path | None,
-    work: Callable[[S3Connection, ExitStack], Awaitable[T]],
+    common: ConnectionOptions, work: Callable[[S3Connection, ExitStack], Awaitable[T]]
 ) -> T:
     """Runs `work` with a connection to Rucket. The stack closes further connections."""
-    admin = connect(endpoint, config)
+    admin = common.connect()
 
     async def run() -> T:
         with ExitStack() as stack:

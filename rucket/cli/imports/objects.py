@@ -10,35 +10,22 @@ import msgspec
 import typer
 
 from rucket.cli.admin.options import (
-    ConfigOption,
-    EndpointOption,
+    CommonOptions,
+    ConnectionOptions,
     Format,
-    FormatOption,
     exit_if_json,
     format_timestamp,
     print_json,
     print_table,
 )
 from rucket.cli.imports.connections import (
-    DEFAULT_REGION,
-    ListingTimeoutOption,
-    RequesterPaysOption,
-    RetrySecondsOption,
-    SourceCaOption,
     SourceEndpoint,
-    SourceProfileOption,
-    SourceRegionOption,
-    SourceRoleOption,
+    SourceOptions,
     SourceUrlArgument,
     with_rucket,
 )
 from rucket.cli.imports.output import ImportProgress, print_reports
 from rucket.jobs.pacing.throttle import Throttle
-from rucket.migration.objects.connection import (
-    LISTING_TIMEOUT_S,
-    OUTAGE_S_MAX,
-    S3Connection,
-)
 from rucket.migration.objects.passes import ObjectImport
 from rucket.migration.objects.report import CONCURRENCY, PAGE_SIZE, BucketReport, Options
 from rucket.migration.objects.source_listing import list_buckets
@@ -51,6 +38,8 @@ from rucket.runtime.system_threads import SystemThreads
 if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import ExitStack
+
+    from rucket.migration.objects.connection import S3Connection
 
 EPILOG: Final = """Set RUCKET_SOURCE_ACCESS_KEY and RUCKET_SOURCE_SECRET_KEY to a key that can read
 the source, or pass --source-profile. A temporary key also needs RUCKET_SOURCE_SESSION_TOKEN. The
@@ -143,13 +132,7 @@ def import_objects(
         int,
         typer.Option(metavar="N", min=1, max=PAGE_SIZE, help="Entries per page of a listing."),
     ] = PAGE_SIZE,
-    retry_seconds: RetrySecondsOption = OUTAGE_S_MAX,
-    listing_timeout: ListingTimeoutOption = LISTING_TIMEOUT_S,
-    source_region: SourceRegionOption = DEFAULT_REGION,
-    source_ca: SourceCaOption = None,
-    source_profile: SourceProfileOption = None,
-    source_role: SourceRoleOption = None,
-    requester_pays: RequesterPaysOption = False,
+    source_options: SourceOptions,
     skip_tags: Annotated[bool, typer.Option("--skip-tags", help="Do not copy tags.")] = False,
     skip_locks: Annotated[
         bool, typer.Option("--skip-locks", help="Do not copy retention and legal holds.")
@@ -194,9 +177,7 @@ def import_objects(
             help="Finish even if some versions are damaged or refused. The exit code is still 1.",
         ),
     ] = False,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Copy buckets from another S3 store, with all versions and their IDs."""
     if accept_missing and not finish:
@@ -230,21 +211,12 @@ def import_objects(
         page_size=page_size,
         throttle=None if bandwidth_limit is None else _throttle(bandwidth_limit),
     )
-    origin = SourceEndpoint(
-        source_url,
-        region=source_region,
-        ca_file=source_ca,
-        profile=source_profile,
-        role_arn=source_role,
-        pays_requests=requester_pays,
-        retry_s=retry_seconds,
-        listing_timeout_s=listing_timeout,
-    )
+    origin = SourceEndpoint(source_url, source_options)
     clock = SystemClock()
 
     async def run(target: S3Connection, stack: ExitStack) -> list[BucketReport]:
         source = origin.open(stack)
-        target.outage_s_max = retry_seconds
+        target.outage_s_max = source_options.retry_seconds
         chosen = names or {name: name for name in await list_buckets(source)}
         if not chosen:
             raise OperatingError(f"{source.url} lists no buckets for this key. Name the buckets")
@@ -257,9 +229,9 @@ def import_objects(
             return await job.run(chosen, is_whole_store=not names)
 
     started_s = clock.monotonic_s()
-    reports = with_rucket(endpoint, config, run)
+    reports = with_rucket(common, run)
     elapsed_s = clock.monotonic_s() - started_s
-    if output is Format.JSON:
+    if common.output is Format.JSON:
         documents = [asdict(each) for each in reports]
         print_json({"dry_run": dry_run, "elapsed_s": round(elapsed_s, 3), "buckets": documents})
     else:
@@ -274,9 +246,7 @@ def import_status(
         typer.Argument(metavar="[BUCKET]...", help="Buckets in Rucket.  [default: your buckets]"),
     ] = None,
     *,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
-    output: FormatOption = Format.TEXT,
+    common: CommonOptions,
 ) -> None:
     """Show the state of each bucket's object import."""
 
@@ -285,8 +255,8 @@ def import_status(
         found = [await _existing_bucket(target, name) for name in names]
         return [{"bucket": each.name, **msgspec.structs.asdict(each.state)} for each in found]
 
-    rows = with_rucket(endpoint, config, run)
-    exit_if_json({"buckets": rows}, output)
+    rows = with_rucket(common, run)
+    exit_if_json({"buckets": rows}, common.output)
     print_table(
         rows,
         {
@@ -302,8 +272,7 @@ def import_status(
 def abandon_import(
     bucket: Annotated[str, typer.Argument(metavar="BUCKET", help="Bucket in Rucket.")],
     *,
-    endpoint: EndpointOption = None,
-    config: ConfigOption = None,
+    common: ConnectionOptions,
 ) -> None:
     """End an unfinished object import, and open the bucket for writes. The copies are kept."""
     (name,) = parse_buckets([bucket]).values()
@@ -311,7 +280,7 @@ def abandon_import(
     async def run(target: S3Connection, _: ExitStack) -> None:
         await (await _existing_bucket(target, name)).control(ImportControl("abandon"))
 
-    with_rucket(endpoint, config, run)
+    with_rucket(common, run)
     typer.echo(f"The bucket {name} accepts writes. It may lack versions that the source has.")
 
 

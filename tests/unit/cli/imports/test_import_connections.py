@@ -5,13 +5,14 @@ import os
 import re
 import threading
 from contextlib import ExitStack
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from urllib.parse import parse_qsl
 
 import pytest
 
 from rucket.cli.imports import connections
-from rucket.cli.imports.connections import SourceEndpoint
+from rucket.cli.imports.connections import SourceEndpoint, SourceOptions
 from rucket.migration.objects import renewal
 from rucket.migration.objects.connection import CredentialsError, OutageError, RejectedError
 from rucket.model.errors import ConfigurationError, OperatingError
@@ -91,25 +92,20 @@ def _write_profiles(aws, key):
 
 @pytest.fixture
 async def connect(aws):
-    defaults = dict.fromkeys(("ca_file", "profile", "role_arn")) | {
-        "region": "us-east-1",
-        "pays_requests": False,
-        "retry_s": 0,
-        "listing_timeout_s": 60,
-    }
+    defaults = SourceOptions(retry_seconds=0, listing_timeout=60)
     with ExitStack() as stack:
-        yield lambda **options: SourceEndpoint(aws.url, **defaults | options).open(stack)
+        yield lambda **options: SourceEndpoint(aws.url, replace(defaults, **options)).open(stack)
 
 
 @pytest.mark.parametrize(
     ("options", "key", "sessions"),
     [
         ({}, "variable", []),
-        ({"profile": "old"}, "first", []),
-        ({"profile": "default"}, "ambient", []),
-        ({"profile": "reader"}, "session-1", [("first", _ROLE)]),
-        ({"role_arn": _ROLE}, "session-1", [("variable", _ROLE)]),
-        ({"role_arn": _ROLE, "profile": "old"}, "session-1", [("first", _ROLE)]),
+        ({"source_profile": "old"}, "first", []),
+        ({"source_profile": "default"}, "ambient", []),
+        ({"source_profile": "reader"}, "session-1", [("first", _ROLE)]),
+        ({"source_role": _ROLE}, "session-1", [("variable", _ROLE)]),
+        ({"source_role": _ROLE, "source_profile": "old"}, "session-1", [("first", _ROLE)]),
     ],
 )
 async def test_the_options_select_the_credentials(aws, connect, options, key, sessions):
@@ -121,7 +117,7 @@ async def test_the_options_select_the_credentials(aws, connect, options, key, se
 async def test_a_session_is_renewed_before_it_expires(aws, connect, monkeypatch):
     monkeypatch.setattr(renewal, "POLL_INTERVAL_S", 0)
     aws.lifetime = timedelta(minutes=5)
-    source = connect(role_arn=_ROLE)
+    source = connect(source_role=_ROLE)
     aws.lifetime = timedelta(hours=1)
     for _ in range(3):
         await source.call("GET", "bucket/key", {})
@@ -131,7 +127,7 @@ async def test_a_session_is_renewed_before_it_expires(aws, connect, monkeypatch)
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 async def test_an_expired_key_is_replaced_from_the_rewritten_file(aws, connect, method):
-    source = connect(profile="old")
+    source = connect(source_profile="old")
     aws.expired.add("first")
     _write_profiles(aws, "second")
     await source.call(method, "bucket/key", {})
@@ -142,7 +138,7 @@ async def test_an_expired_key_is_replaced_from_the_rewritten_file(aws, connect, 
 async def test_errors_without_a_code_do_not_each_start_a_session(aws, connect, monkeypatch):
     monkeypatch.setattr(renewal, "POLL_INTERVAL_S", 3600)
     aws.expired |= {f"session-{number}" for number in range(9)}
-    source = connect(role_arn=_ROLE)
+    source = connect(source_role=_ROLE)
     for _ in range(3):
         with pytest.raises(RejectedError):
             await source.call("HEAD", "bucket/key", {})
@@ -153,7 +149,7 @@ async def test_errors_without_a_code_do_not_each_start_a_session(aws, connect, m
 async def test_an_expired_key_without_a_successor_names_the_profile(aws, connect):
     aws.expired.add("first")
     with pytest.raises(CredentialsError, match=r"ExpiredToken\. Check the AWS profile old"):
-        await connect(profile="old").call("GET", "bucket/key", {})
+        await connect(source_profile="old").call("GET", "bucket/key", {})
     assert aws.keys == ["first"]
 
 
@@ -163,7 +159,7 @@ async def test_a_failed_renewal_matters_only_after_the_key_has_expired(aws, conn
     key = {"Version": 1, "AccessKeyId": "process", "SecretAccessKey": "secret"}
     expiry = datetime.fromtimestamp(SystemClock().wall_ms() / 1000, UTC) + timedelta(minutes=5)
     output.write_text(json.dumps(key | {"Expiration": expiry.isoformat()}))
-    source = connect(profile="process")
+    source = connect(source_profile="process")
     output.unlink()
     await source.call("GET", "bucket/key", {})
 
@@ -174,7 +170,7 @@ async def test_a_failed_renewal_matters_only_after_the_key_has_expired(aws, conn
 
 async def test_an_unknown_profile_never_falls_back_to_another_key(connect):
     with pytest.raises(ConfigurationError, match=r"\(typo\) could not be found"):
-        connect(profile="typo")
+        connect(source_profile="typo")
 
 
 async def test_only_listings_get_the_long_timeout(aws, connect, monkeypatch):
@@ -194,5 +190,5 @@ async def test_requester_pays_needs_consent_and_is_signed(connect):
     with pytest.raises(RejectedError, match="--requester-pays"):
         await connect().call("GET", "paid", _LISTING)
 
-    response = await connect(pays_requests=True).call("GET", "paid/key", {})
+    response = await connect(requester_pays=True).call("GET", "paid/key", {})
     assert b"x-amz-request-payer" in response.body

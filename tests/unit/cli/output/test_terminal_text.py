@@ -11,7 +11,7 @@ import typer
 
 from rucket.cli import main
 from rucket.cli.admin import devices
-from rucket.cli.admin.options import Format, print_fields, print_json, print_table
+from rucket.cli.admin.options import CommonOptions, Format, print_fields, print_json, print_table
 from rucket.cli.backups import restore
 from rucket.cli.inspection import index
 from rucket.cli.output.terminal_text import escaping_output, unescaped
@@ -83,13 +83,15 @@ def test_a_key_cannot_forge_a_line_in_the_reports_of_losses_and_rows(monkeypatch
     lost = {"upload_id": "", "version_id": "", "bucket": "data", "key": key}
     page = {"others_have_copies": False, "objects": [lost]}
     row = SimpleNamespace(key={"key": key}, value=None, content=None)
-    monkeypatch.setattr(devices, "connect", lambda *_: SimpleNamespace(request=lambda *_: None))
+    monkeypatch.setattr(
+        CommonOptions, "connect", lambda *_: SimpleNamespace(request=lambda *_: None)
+    )
     monkeypatch.setattr(devices, "_find", lambda *_: {"number": 1})
     monkeypatch.setattr(devices, "pages", lambda *_: [page])
     monkeypatch.setattr(index, "read_full_row", lambda *_: row)
     counts = {f"{name}_count": 0 for name in "bucket user access_key version left_out".split()}
 
-    devices.forget("disk", yes=True)
+    devices.forget("disk", yes=True, common=CommonOptions())
     index._print_row(None, None, (b"", b""), Format.TEXT)
     restore._print_restored(SimpleNamespace(name="b"), SimpleNamespace(problems=[key], **counts))
 

@@ -6,12 +6,12 @@ import msgspec
 
 from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.wire.admin import api, geo, quotas, sessions
+from rucket.wire.admin.account import UserStatus
 from rucket.wire.admin.account_policies import PolicyCheck
 from rucket.wire.admin.compatibility import CompatibilityChange
 from rucket.wire.admin.events import Selection
 from rucket.wire.admin.policy_simulation import Simulation
 from rucket.wire.admin.service_keys import KeyChange, NewKey
-from rucket.wire.admin.user_status import UserStatus
 
 SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] = {
     "Server and users": [

@@ -19,7 +19,6 @@ from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.telemetry.request_tracing import build_request_tracing
 from rucket.daemon.tls_certificate import wait_for_certificate, watch_certificate
-from rucket.daemon.wakeups import wake_on_requests
 from rucket.daemon.wiring.audit import build_request_queues
 from rucket.daemon.wiring.build import (
     build_bucket_logs,
@@ -34,6 +33,7 @@ from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.observe.metrics.device_metrics import UnresponsiveDeviceMetrics
+from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_demand import CpuDemand
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
@@ -41,15 +41,16 @@ from rucket.service.identity.key_use import KeyUseRecorder
 from rucket.service.notifications.live_events import LiveEvents
 from rucket.store.blobs.deferred_sync import run_sync_timer
 from rucket.wire.app import make_app
+from rucket.wire.health import HEALTH_PREFIX
 from rucket.wire.s3.request_audit import RequestAudit
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.daemon.wiring.replicas import ClusterParts
-    from rucket.ports.asgi import Application
+    from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.context import GatewayContext
     from rucket.store.index.row_versions import RowVersions
 
@@ -112,7 +113,7 @@ async def main(
         application = tracing.trace_clients(application)
         # Not essential, because requests can be served without tracing.
         background.append(parts.tasks.spawn(tracing.exporter.run(), "traces"))
-    application = wake_on_requests(confirm_by_clients(GUARDED_CLOCK, parts.tasks, application))
+    application = _wake_on_requests(confirm_by_clients(GUARDED_CLOCK, parts.tasks, application))
     server = HttpServer(
         application if build_console is None else build_console(parts.context, application),
         malformed_request_response,
@@ -211,3 +212,14 @@ def _limits(settings: ServerSettings) -> HttpLimits:
         head_timeout_s=settings.header_timeout_s,
         send_timeout_s=settings.body_idle_timeout_s,
     )
+
+
+def _wake_on_requests(application: Application) -> Application:
+    """Notes the start of each request. Health checks are exempt, because they never stop."""
+
+    def serve(scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        if not scope["raw_path"].startswith(HEALTH_PREFIX):
+            ACTIVITY.note()
+        return application(scope, receive, send)
+
+    return serve

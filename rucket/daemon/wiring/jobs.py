@@ -14,7 +14,6 @@ from rucket.daemon.membership.index_freshness import IndexFreshness
 from rucket.daemon.wiring.audit import build_audit_deliveries
 from rucket.daemon.wiring.bucket_replication import build_replication
 from rucket.daemon.wiring.checkpoints import build_checkpoints, hold_checkpoint_space
-from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.pacing import build_governor
 from rucket.daemon.wiring.regions import build_old_state_guard, build_streams
@@ -29,6 +28,9 @@ from rucket.daemon.wiring.storage_jobs import (
 )
 from rucket.datadir.run_files import missed_deletions_file
 from rucket.devices.node_devices import DeviceWatch
+from rucket.jobs.delivery.access_logs import AccessLogDelivery
+from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
+from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.jobs.reclaiming.garbage import orphans_job
@@ -37,10 +39,13 @@ from rucket.jobs.reclaiming.reference_audit import ReferenceAudit
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner
 from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.model.errors import OperatingError
-from rucket.observe.metrics.job_metrics import GarbageMetrics
+from rucket.model.feature_versions import INDEXED_POSITION_VERSION
+from rucket.observe.metrics.job_metrics import AccessLogMetrics, GarbageMetrics
 from rucket.ports.tasks import next_poll
 from rucket.service.geo.membership.rejoining import records_changes
 from rucket.service.suspect_blobs import SuspectQueue
+from rucket.store.access_log_spool import AccessLogSpool
+from rucket.store.log_cursors import LogCursors
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -57,10 +62,12 @@ if TYPE_CHECKING:
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.ports.replicas import DiskUsage
     from rucket.ports.tasks import Task, Tasks
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
 
 NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
 
+_MS_PER_S = 1000
 _DAY_MS = 24 * 60 * 60 * 1000
 
 
@@ -129,7 +136,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             else [build_checkpoints(settings, ports.commits, throttle, resources)]
         ),
         build_lifecycle_job(settings, expiring, streams),
-        build_log_delivery(context, resources).job(),
+        _build_log_delivery(context, resources).job(),
         *replication,
     ]
     if settings.storage.scrub.enabled:
@@ -148,7 +155,7 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             flags=ports.devices.flags,
         )
         jobs.append(scrubber.job())
-    jobs.append(build_events(settings, ports))
+    jobs.append(_build_events(settings, ports))
     jobs += build_notification_jobs(settings, ports)
     audits = build_audit_deliveries(context, resources)
     jobs += [each.job() for each in audits]
@@ -308,3 +315,31 @@ async def _watch_backlog(ports: JobPorts, backlog: BacklogWatch) -> NoReturn:
         except OperatingError as error:
             error_reporter.report(error)
         await next_poll(ports.context.tasks, REPORT_TIMEOUT_S)
+
+
+def _build_log_delivery(context: ServiceContext, resources: JobResources) -> AccessLogDelivery:
+    """Builds the component that delivers access logs in the maintenance process."""
+    spool = AccessLogSpool(resources.disk, resources.directory.access_logs)
+    return AccessLogDelivery(context, spool, AccessLogMetrics())
+
+
+def _build_events(settings: Settings, ports: JobPorts) -> Job:
+    """Builds the event delivery job, or a job that ends delivery if no sink is configured."""
+    resources = ports.resources
+    events, context, directory = settings.events, ports.context, resources.directory
+    cursors = LogCursors(resources.disk, directory.log_cursors)
+    if events.sink == "none":
+        cursors.remove(EVENTS)
+        return end_event_stream_job(context)
+    identity = directory.read_identity()
+    sink = resources.open_event_sink()
+    follower = event_follower(ports.open_follower())
+    send_tasks = resources.create_tasks(1, is_awaited=False)
+    delivery = EventDelivery(
+        follower, sink, ports.observers.events(), send_tasks, events.records_per_message_max
+    )
+    # Earlier releases store the position in a file. Keep that file while a standalone server can
+    # still be rolled back.
+    keeps_file = ports.cluster is None and identity.format_version < INDEXED_POSITION_VERSION
+    migrate_cursor = partial(follower.migrate_cursor, cursors, keeps_file=keeps_file)
+    return delivery.job(events.poll_interval_ms / _MS_PER_S, migrate_cursor)

@@ -55,7 +55,6 @@ from rucket.wire.admin import (
     quotas,
     service_keys,
     sessions,
-    user_status,
 )
 from rucket.wire.admin.documents import JSON, decode_document, json_response
 from rucket.wire.admin.paging import page_query
@@ -462,7 +461,6 @@ ROUTES: Final = (
     *quotas.routes,
     *service_keys.routes,
     *sessions.routes,
-    *user_status.routes,
 )
 REQUIRED_ACTIONS: Final = {f"{each.method} {each.path_format}": each.action for each in ROUTES}
 """The action that each route declares, keyed by method and path template."""

@@ -61,14 +61,17 @@ class AdminRoute(Route):
 
     def __init__(self, line: str, action: str, deferral: Deferral | None, handler: Handler) -> None:
         async def endpoint(request: Request) -> Response:
+            # Starlette also routes HEAD to a GET route, whose handler must not take it for a
+            # change.
+            request.scope["method"] = self.method
             return await handler(request.app.state.context, request)
 
         assert action.startswith("admin:") != (deferral is Deferral.ACCOUNT), line
         self.method, path = line.split()
         self.action, self.deferral = action, deferral
         super().__init__(path, endpoint, methods=[self.method])
-        if deferral is Deferral.KEY_OWNER:
-            self.methods = {self.method}  # Starlette adds HEAD, which has no action to authorize.
+        if deferral is not None:
+            self.methods = {self.method}  # HEAD has no action that could be authorized later.
 
 
 class RouteTable(list[AdminRoute]):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rucket.wire.admin import api
 from rucket.wire.admin.api import REQUIRED_ACTIONS, ROUTES
 from rucket.wire.admin.routing import Deferral
 from tests.unit.fakes import ALICE, BOB, ROOT
@@ -75,6 +76,31 @@ def test_only_the_known_routes_defer_their_authorization() -> None:
         assert route.deferral is expected, route
 
 
+async def test_head_does_not_finish_an_upgrade(monkeypatch):
+    finished = []
+
+    async def finish_upgrade(context):
+        finished.append(context)
+
+    monkeypatch.setattr(api, "finish_upgrade", finish_upgrade)
+    root = Setting().root
+
+    await root.request("HEAD", "/_cluster/upgrade")
+    assert not finished
+
+    await root.request("POST", "/_cluster/upgrade")
+    assert finished
+
+
+async def test_head_is_answered_like_get_unless_the_handler_authorizes():
+    root = Setting().root
+    for route in ROUTES:
+        if route.method == "GET":
+            path = re.sub(r"{\w+}", "1", route.path_format)
+            expected = 405 if route.deferral else (await root.request("GET", path)).status
+            assert (await root.request("HEAD", path)).status == expected, path
+
+
 async def test_an_action_allows_its_own_routes_and_no_others() -> None:
     setting = Setting()
     user = await user_below(setting, ROOT.name)
@@ -121,7 +147,6 @@ async def test_the_read_only_policy_changes_nothing_and_reveals_no_secret() -> N
     client = await _with_managed_policy(setting, _READ_ONLY)
 
     assert await _allowed_routes(client) == _READING
-    # The router passes HEAD to handlers that treat every method but GET as a change.
     assert (await client.request("HEAD", "/_cluster/upgrade")).status == 403
     for route in _READING:
         for name in ("carol", ROOT.name):

@@ -105,6 +105,7 @@ nav:
       - reference/settings.md
       - reference/stack-file.md
       - reference/python-api.md
+      - reference/test-fixtures.md
       - reference/metrics.md
       - reference/alerts.md
       - reference/log-messages.md

@@ -36,7 +36,7 @@ def test_every_command_of_the_page_has_the_described_effect(
             **{f"AWS_ENDPOINT_URL_{name}": server.endpoint for name in ("S3", "IAM", "STS")},
         }
         examples = {"https://s3.example.com": server.endpoint}
-        root, dana, omar = (Terminal(tmp_path, environment, examples) for _ in range(3))
+        root, dana, omar, shop = (Terminal(tmp_path, environment, examples) for _ in range(4))
 
         for block in (setup, *group, add_dana):
             root.type(block)
@@ -53,3 +53,9 @@ def test_every_command_of_the_page_has_the_described_effect(
 
         root.type(remove)
         assert "InvalidAccessKeyId" in dana.type("aws s3 ls s3://reports", expect=255).err
+
+        (application,) = blocks("sh", "permissions.md")["Give an application a bucket"]
+        assert "0 of 536870912000" in root.type(application).out
+        shop.type("read -r AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY < shop.key")
+        shop.type("echo order | aws s3 cp - s3://uploads/order && aws s3 rm s3://uploads/order")
+        assert "AccessDenied" in shop.type("aws s3 ls s3://reports", expect=255).err

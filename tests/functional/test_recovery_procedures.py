@@ -1,5 +1,6 @@
 """The manual's recovery procedures work, and their commands print what the manual shows."""
 
+import json
 import os
 import re
 import shutil
@@ -318,7 +319,9 @@ def test_a_prefix_is_restored_to_an_earlier_time(tmp_path):
 
 def test_a_data_directory_backup_is_restored(stopped, tmp_path):
     examples = {"/mnt/backup": tmp_path / "backup"}
-    rucket_output("backup", str(tmp_path / "backup"), "-c", str(stopped.config_path))
+    with Procedure("backup.md#backup-and-restore", examples) as procedure:
+        procedure.run("rucket backup", stopped)
+        procedure.run("rucket verify", stopped)
     stopped.data_dir.rename(tmp_path / "old")
     stopped.data_dir.mkdir()
 
@@ -370,6 +373,25 @@ _AFTER_THE_STATE = r"(?m) [\d.]+ s [\d,]+ .*$"
 
 
 @pytest.mark.slow
+def test_a_region_is_added_to_a_store_with_data(tmp_path, stack):
+    regions = Regions(tmp_path)
+    new, original = regions.servers.values()
+    stack.callback(original.kill)
+    del original.config["geo"]
+    _store_cat(original.start())
+    original.stop()
+    original.config["geo"] = regions.geo
+    regions.start(stack)
+
+    with Procedure("regions.md#setting-up-regions") as procedure:
+        procedure.run("rucket geo join", original)
+        procedure.run("rucket geo status", original, repeats=True, varying=_AFTER_THE_STATE)
+        procedure.run("rucket geo verify", original, repeats=True)
+
+    assert _cat(new) == _CAT
+
+
+@pytest.mark.slow
 def test_a_region_that_lost_its_disks_is_refilled(regions):
     emptied, other = regions.servers.values()
     emptied.kill()
@@ -396,6 +418,32 @@ def test_a_lost_region_is_removed(regions):
         procedure.run("rucket geo status", other.start(), repeats=True)
 
     assert _cat(other) == _CAT
+
+
+@pytest.mark.slow
+def test_a_grant_of_a_lost_region_is_held_until_it_is_repeated(regions):
+    lost, other = regions.servers.values()
+    lost.stop()
+    lost.config["geo"] = {**regions.geo, "max_bytes_per_s": 100_000}
+    _put_cat(client_of(lost.start()), os.urandom(16 << 20))
+    grant = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+    policy = json.dumps({"Statement": [{**grant, "Resource": "arn:aws:s3:::photos/*"}]})
+    client_of(lost).put_bucket_policy(Bucket="photos", Policy=policy)
+
+    def pending_grants():
+        return regions.geo_command(REGIONS[1], "status").get("pending_grants")
+
+    wait_until(pending_grants, "the grant has overtaken the object")
+    lost.kill()
+    other.stop()
+    other.config["geo"] = {**regions.geo, "regions": regions.geo["regions"][1:]}
+    jobs = r"(?ms)^JOB .*?(?=^Job history)"
+
+    with Procedure("regions.md#grants-whose-earlier-changes-were-lost") as procedure:
+        procedure.run("rucket admin job list", other.start(), repeats=True, varying=jobs)
+
+    client_of(other).put_bucket_policy(Bucket="photos", Policy=policy)
+    wait_until(lambda: not pending_grants(), "the grant is confirmed")
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """Real servers that were removed from a deployment, or restored from the backup of a region."""
 
 import json
+import shutil
 from contextlib import ExitStack
 
 import pytest
@@ -10,8 +11,13 @@ from tests.support.forked_rucket import run_rucket
 from tests.support.polling import wait_until
 from tests.support.regions import NAMES, Regions, rucket_output
 from tests.support.server import RucketProcess
+from tests.support.transcripts import Procedure
 
 EU, US = NAMES
+_SHORT_TOMBSTONES = {
+    "rucket.service.geo.comparison.notes.TOMBSTONE_MS_MIN": 1000,
+    "rucket.jobs.regions.handshakes._SENT_NOTE_INTERVAL_MS": 0,
+}
 
 
 def _keys(client, bucket="bucket"):
@@ -93,14 +99,53 @@ def _holds(server, job_name):
     return [(it["reason"], it["scope"]) for job in _jobs(server, job_name) for it in job["holds"]]
 
 
+def _await_purged_tombstone(regions, bucket):
+    healthy, clients = regions.servers[US], [regions.client(name) for name in (US, EU)]
+
+    def has_purged():
+        for client in clients:
+            client.put_object(Bucket=bucket, Key="progress", Body=b"")
+        rucket_output("geo", "verify", "-e", healthy.endpoint)
+        rucket_output("admin", "job", "start", "history", "-e", healthy.endpoint)
+        return any(job["done_count"] for job in _jobs(healthy, "history"))
+
+    wait_until(has_purged, "the tombstone is purged")
+
+
+@pytest.mark.slow
+def test_a_region_returns_with_old_state_as_the_manual_shows(tmp_path):
+    regions = Regions(tmp_path)
+    returning = regions.servers[EU]
+    regions.servers[US].timers = _SHORT_TOMBSTONES
+    backup, config = str(tmp_path / "backup"), str(returning.config_path)
+    counters = r"(?m)(?:(?<=equal)|(?<=undecided)) \d+ \d+"
+    with ExitStack() as stack:
+        eu, us = regions.start(stack)
+        eu.create_bucket(Bucket="photos")
+        eu.put_object(Bucket="photos", Key="cat.jpg", Body=b"x")
+        regions.await_same("photos")
+        rucket_output("backup", backup, "-c", config)
+        us.delete_object(Bucket="photos", Key="cat.jpg")
+        _await_purged_tombstone(regions, "photos")
+        returning.kill()
+        shutil.rmtree(returning.data_dir)
+        rucket_output("restore", backup, "-c", config)
+        returning.start()
+
+        with Procedure("regions.md#returning-with-old-state") as procedure:
+            procedure.run(
+                "rucket geo verify", returning, exit_code=1, repeats=True, varying=counters
+            )
+            procedure.run("rucket geo resolve", returning, repeats=True, varying=counters)
+
+        assert "cat.jpg" not in _keys(regions.client(EU), "photos")
+
+
 @pytest.mark.slow
 def test_a_restored_home_region_expires_no_recovered_object(tmp_path):
     lifecycle = {"lifecycle": {"interval_s": 1, "day_s": 1}}
     regions = _backed_up_regions(tmp_path)
-    regions.servers[US].timers = {
-        "rucket.service.geo.comparison.notes.TOMBSTONE_MS_MIN": 1000,
-        "rucket.jobs.regions.handshakes._SENT_NOTE_INTERVAL_MS": 0,
-    }
+    regions.servers[US].timers = _SHORT_TOMBSTONES
     rule = {"Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
     with ExitStack() as stack:
         eu, us = regions.start(stack)
@@ -116,16 +161,7 @@ def test_a_restored_home_region_expires_no_recovered_object(tmp_path):
         config = str(regions.servers[EU].config_path)
         wait_until(lambda: run_rucket("backup", "-c", config).returncode == 0, "a new backup")
         us.delete_object(Bucket="bucket", Key="recovered", VersionId=marker)
-        healthy = regions.servers[US]
-
-        def has_purged():
-            us.put_object(Bucket="bucket", Key="progress", Body=b"")
-            eu.put_object(Bucket="bucket", Key="progress", Body=b"")
-            rucket_output("geo", "verify", "-e", healthy.endpoint)
-            rucket_output("admin", "job", "start", "history", "-e", healthy.endpoint)
-            return any(job["done_count"] for job in _jobs(healthy, "history"))
-
-        wait_until(has_purged, "the tombstone is purged")
+        _await_purged_tombstone(regions, "bucket")
         regions.servers[EU].kill()
         restored = _start_replacement(tmp_path, stack, storage=lifecycle)
         rucket_output("restore", str(tmp_path / "backup"), "-c", str(restored.config_path))

@@ -10,6 +10,7 @@ from typing import Final
 
 from tests.support.markdown_text import BLOCK, prose
 from tests.support.paths import REPOSITORY
+from tests.support.transcripts import steps_of
 
 _TESTS: Final = REPOSITORY / "tests"
 _PAGES: Final = sorted((REPOSITORY / "docs" / "guides").glob("deploy*.md"))
@@ -42,6 +43,7 @@ def shown() -> list[tuple[str, str]]:
         text = page.read_text()
         blocks = "".join(block for _, language, block in BLOCK.findall(text) if language == "sh")
         lines = [line.split(" # ")[0] for line in blocks.replace("\\\n", " ").splitlines()]
+        lines += [step.command for step in steps_of(text)]
         spans = filter(_COMMAND.fullmatch, re.findall(r"`([^`]+)`", prose(text).replace("\n", " ")))
         found += [(page.name, " ".join(command.split())) for command in (*lines, *spans)]
     return list(dict.fromkeys(found))

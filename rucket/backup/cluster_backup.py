@@ -36,8 +36,8 @@ from rucket.ports.transfer_window import TransferWindow
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.service.geo.recovery.restoring import STREAM, Restore, RestoreSource
-from rucket.state.rows import applied_position, ordered, prefix_end
+from rucket.service.geo.recovery.restoring import Restore, RestoreSource, is_restoring
+from rucket.state.rows import applied_position
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
 from rucket.store.backups.creation import BackupPorts, complete_backups, create_cluster_backup
@@ -200,8 +200,7 @@ def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool)
     """
     # This runs on a worker thread, so it needs its own connection.
     with host.read_index(settings.storage.directory.index) as index, index.snapshot() as snapshot:
-        name = ordered(STREAM)
-        if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
+        if is_restoring(snapshot):
             raise BackupTargetError(
                 "a backup is being restored to this store: wait for the restore to finish "
                 "before you create a new backup"

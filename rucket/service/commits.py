@@ -1,4 +1,4 @@
-"""Helpers that create commit IDs and interpret the results of commits.
+"""Helpers that create commit IDs, interpret the results of commits, and commit stream notes.
 
 `apply` reports a client error as a `Rejected` result with an S3 error code. This module converts
 that result into the corresponding exception.
@@ -12,10 +12,11 @@ from rucket.model.errors import ConditionalRequestConflict, s3_error_by_code
 from rucket.model.identifiers.commit_ids import ranked_id, unreplicated_id
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.service.rejection_messages import client_message
+from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.outcomes import Committed, Conflicted, Rejected
 
 if TYPE_CHECKING:
-    from rucket.model.records import Record
+    from rucket.model.records import Record, StreamPosition
     from rucket.service.context import ServiceContext
 
 
@@ -60,3 +61,11 @@ def committed(outcome: Record) -> Committed:
     raise ConditionalRequestConflict(
         "A conflicting operation occurred during this request. Try again."
     )
+
+
+async def store_notes(
+    context: ServiceContext, stream: str, *notes: StreamNote, position: StreamPosition | None = None
+) -> int:
+    """Atomically stores a stream's notes and any new position. Returns the commit's timestamp."""
+    command = NoteStream(new_commit_id(context), stream, position, notes)
+    return committed(await context.commits.commit(command)).hlc

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.state.rules.stream_rules import stream_note
+from rucket.state.notes import RAW, Note
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -14,14 +14,10 @@ if TYPE_CHECKING:
 REGION_STREAM_PREFIX: Final = "geo/"
 """The prefix that is added to a region's name to form its replication stream name."""
 
-LACKS_IAM_KEY: Final = b"lacks-iam"
-"""A stream note with this key means that the region's cluster version cannot store IAM records."""
+LACKS_IAM: Final = Note(REGION_STREAM_PREFIX + "*", b"lacks-iam", RAW, None)
+"""Exists if the region's cluster version cannot store IAM records."""
 
 
 def regions_without_iam_records(snapshot: Snapshot, regions: Iterable[str]) -> list[str]:
     """Returns the regions that, at the last handshake, could not store IAM records."""
-    return [
-        name
-        for name in regions
-        if stream_note(snapshot, REGION_STREAM_PREFIX + name, LACKS_IAM_KEY)
-    ]
+    return [name for name in regions if LACKS_IAM.read(snapshot, REGION_STREAM_PREFIX + name)]

@@ -12,10 +12,9 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError
 from rucket.model.feature_versions import REFETCH_VERSION
 from rucket.model.names import BlobId
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import store_notes
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.rules.stream_rules import stream_notes
+from rucket.state.notes import RAW, Note
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -23,14 +22,16 @@ if TYPE_CHECKING:
     from rucket.model.records import Content
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.state.commands import StreamNote
 
 STREAM: Final = "refetch"
-"""The stream whose notes `rucket.service.geo.refetch.notes` describes."""
+"""`rucket.service.geo.refetch.notes` declares the other notes of this stream."""
+
+SUSPECTS: Final = Note(STREAM, b"suspect/", RAW, None)
 
 QUEUED_MAX: Final = 10_000
 """Further reports are dropped. So many suspects cause a check of all blobs anyway."""
 
-_SUSPECT_PREFIX: Final = b"suspect/"
 _NOTES_PER_COMMIT: Final = 500
 _PAUSE_S: Final = 1.0
 _RETRY_S: Final = 5.0
@@ -46,19 +47,17 @@ def supports_refetch(snapshot: Snapshot) -> bool:
 async def commit_notes(context: ServiceContext, *notes: StreamNote) -> None:
     """Stores notes atomically."""
     if notes:
-        command = NoteStream(new_commit_id(context), STREAM, None, notes)
-        committed(await context.commits.commit(command))
+        await store_notes(context, STREAM, *notes)
 
 
 def suspect_blobs(snapshot: Snapshot, limit: int) -> list[BlobId]:
     """Returns the first blobs that were reported as unreadable and are not yet investigated."""
-    found = stream_notes(snapshot, STREAM, b"", limit, _SUSPECT_PREFIX)
-    return [BlobId(key.removeprefix(_SUSPECT_PREFIX)) for key, _ in found]
+    return [BlobId(name) for name in SUSPECTS.names(snapshot, limit)]
 
 
-def suspect_note(blob_id: bytes, *, is_suspect: bool = True) -> StreamNote:
-    """Builds the note that adds a blob to `suspect_blobs`, or removes the blob."""
-    return StreamNote(_SUSPECT_PREFIX + blob_id, b"\1" if is_suspect else None)
+def suspect_note(blob_id: bytes) -> StreamNote:
+    """Builds the note that adds a blob to `suspect_blobs`."""
+    return SUSPECTS[blob_id].update(b"\1")
 
 
 class SuspectQueue:

@@ -105,8 +105,6 @@ NEXT_BUCKET_ID = b"next_bucket_id"
 REBALANCE_PAUSED = b"moving_paused"
 PLACEMENT = b"placement"
 JOINED_REGION_NAME = b"joined_as"
-REJOIN_STREAM = "rejoin"
-REJOIN_DEADLINE = b"deadline"
 
 _encoder = msgspec.msgpack.Encoder()
 B = TypeVar("B", bound=bytes)

@@ -27,13 +27,14 @@ from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.service import suspect_blobs
 from rucket.service.bucket_replication import notes as replication
+from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes as comparison
 from rucket.service.geo.compatibility.iam import iam_support_note
 from rucket.service.geo.membership import rejoining
 from rucket.service.geo.permissions import grant_order
 from rucket.service.geo.progress import pending, status, watermarks
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.lane_progress import LaneProgress
+from rucket.service.geo.progress.stream_notes import LaneProgress
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource
 from rucket.service.geo.refetch import notes as refetch
 from rucket.service.region_support import regions_without_iam_records
@@ -239,8 +240,8 @@ def _loss_kind(stream):
     return Kind(
         stream,
         "lost",
-        lambda r: r.store(stream, notification_streams.loss_note(1234)),
-        lambda r: notification_streams.stream_loss_ms(r.index, stream),
+        lambda r: r.store(stream, notification_streams.LAST_LOSS_MS.update(1234)),
+        lambda r: notification_streams.LAST_LOSS_MS.read(r.index, stream),
     )
 
 
@@ -283,12 +284,12 @@ KINDS_OF_NOTES = (
         "comparison",
         "trigger",
         lambda r: comparison.commit_notes(r.context, comparison.trigger_note(r.context)),
-        lambda r: comparison.latest_trigger(r.index),
+        lambda r: comparison.TRIGGER.read(r.index),
     ),
     Kind(
         "comparison",
         "loss",
-        lambda r: comparison.commit_notes(r.context, comparison.loss_note(HLC)),
+        lambda r: comparison.commit_notes(r.context, comparison.LOSS.update(HLC)),
         lambda r: comparison.is_outdated(r.index, comparison.PairState(), HLC - 1, ["eu"]),
     ),
     Kind(
@@ -312,14 +313,14 @@ KINDS_OF_NOTES = (
     Kind(
         "comparison",
         "peer/",
-        lambda r: r.store("comparison", comparison.pair_note("eu", comparison.PairState(ID))),
-        lambda r: (comparison.pair_state(r.index, "eu"), comparison.pair_states(r.index)),
+        lambda r: r.store("comparison", comparison.PAIRS["eu"].update(comparison.PairState(ID))),
+        lambda r: (comparison.PAIRS["eu"].read(r.index), comparison.pair_states(r.index)),
     ),
     Kind(
         "comparison",
         "returned",
         _return_version,
-        lambda r: returned_versions.returned_versions(r.index),
+        lambda r: returned_versions.RETURNED.read(r.index),
     ),
     Kind(
         "rejoin",
@@ -358,32 +359,32 @@ KINDS_OF_NOTES = (
     Kind(
         "refetch",
         "lost/",
-        lambda r: r.store("refetch", refetch.lost_note(_LOST)),
-        lambda r: refetch.lost_versions(r.index, b"", 9),
+        lambda r: r.store("refetch", refetch.LOST[_LOST.note_name].update(_LOST)),
+        lambda r: list(refetch.LOST.scan(r.index, 9).values()),
     ),
     Kind(
         "refetch",
         "found",
-        lambda r: r.store("refetch", refetch.finding_note(r.context)),
-        lambda r: refetch.latest_finding(r.index),
+        lambda r: r.store("refetch", refetch.FINDING.update(new_commit_id(r.context))),
+        lambda r: refetch.FINDING.read(r.index),
     ),
     Kind(
         "refetch",
         "request/",
-        lambda r: r.store("refetch", refetch.request_note(_CHECK, "eu", CheckRequest(HLC, 5))),
-        lambda r: refetch.local_request(r.index, _CHECK, "eu"),
+        lambda r: r.store("refetch", refetch.REQUESTS[_CHECK]["eu"].update(CheckRequest(HLC, 5))),
+        lambda r: refetch.REQUESTS[_CHECK]["eu"].read(r.index),
     ),
     Kind(
         "refetch",
         "scan/",
-        lambda r: r.store("refetch", refetch.scan_note(_CHECK, refetch.ScanState({"eu": HLC}))),
-        lambda r: refetch.scan_state(r.index, _CHECK),
+        lambda r: r.store("refetch", refetch.SCANS[_CHECK].update(refetch.ScanState({"eu": HLC}))),
+        lambda r: refetch.SCANS[_CHECK].read(r.index),
     ),
     Kind(
         "refetch",
         "peer/",
         lambda r: refetch.record_peer_status(r.context, "eu", DataStatus(lost_count=3)),
-        lambda r: refetch.peer_status(r.index, "eu"),
+        lambda r: refetch.PEERS["eu"].read(r.index),
     ),
     Kind(
         "grant-order",
@@ -434,9 +435,7 @@ KINDS_OF_NOTES = (
         "replication/backup",
         "f",
         _fail_replication,
-        lambda r: replication.failures_of(
-            r.index, "backup", replication.failures_prefix(7), b"", 9
-        ),
+        lambda r: replication.failures_of(r.index, "backup", replication.scope(7), b"", 9),
     ),
     Kind(
         "replication/backup",
@@ -451,7 +450,7 @@ KINDS_OF_NOTES = (
         lambda r: [
             each[1:]
             for each in replication.deferred_keys_of(
-                r.index, "backup", replication.deferred_prefix(7, "a/1"), 9
+                r.index, "backup", replication.scope(7, "a/1"), 9
             )
         ],
     ),

@@ -67,8 +67,8 @@ from rucket.model.records import (
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import (
-    COMPARISON,
-    FAILURE,
+    COMPARISONS,
+    FAILURES,
     Failure,
     FailureKey,
     PendingComparison,
@@ -137,7 +137,7 @@ from rucket.state.commands import (
     WriteCondition,
     encode_command,
 )
-from rucket.state.delivery.notification_streams import BUCKET_RULES, BucketRules
+from rucket.state.delivery.notification_streams import SAVED_RULES, BucketRules
 from rucket.state.iam.user_facts import INLINE_POLICY
 from rucket.state.keys.master_key_usage import KEY_USAGE, KeyUsage
 from rucket.state.keys.master_keys import DECLARED_KEYS, MasterKeys
@@ -487,7 +487,7 @@ def _of_notifications() -> dict[str, bytes]:
     )
     origin = EventOrigin("PutObject", "a" * 64, "alice", "192.0.2.1", "REQUEST")
     return {
-        "notification-rules.v1": BUCKET_RULES.encode(BucketRules("a" * 64, document)),
+        "notification-rules.v1": SAVED_RULES.codec.encode(BucketRules("a" * 64, document)),
         "command-Attributed.v2": encode_command(Attributed(ID, b"command", origin)),
     }
 
@@ -505,10 +505,11 @@ def _of_replication() -> dict[str, bytes]:
     spans = RuleSpan(rule, HLC), RuleSpan(rule, HLC - 1, HLC)
     look = PendingComparison("bucket", "a/1", HLC, is_of_failures=True, refreshes=True)
     failure = FailureKey(7, "a/1", VersionName(HLC, ID), "there")
+    note = FAILURES[failure.encode()].update(Failure("AccessDenied", 7))
     return {
         "replication-rules.v1": encode_configuration(StoredReplication("role", spans)),
-        "replication-look.v1": COMPARISON.encode(look),
-        "replication-failure.v1": failure.encode() + FAILURE.encode(Failure("AccessDenied", 7)),
+        "replication-look.v1": COMPARISONS.codec.encode(look),
+        "replication-failure.v1": note.key + note.value,
     }
 
 

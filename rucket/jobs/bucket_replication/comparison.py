@@ -23,12 +23,12 @@ from rucket.jobs.bucket_replication.sender import key_versions, run_all
 from rucket.model.hlc import physical_ms_of
 from rucket.model.objects.imports import is_importing
 from rucket.service.bucket_replication.notes import (
-    COMPARISON,
+    COMPARISONS,
+    FAILURES,
     comparisons_of,
     defer_key,
     failures_of,
-    failures_prefix,
-    key_prefix,
+    scope,
 )
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.targets import (
@@ -37,7 +37,6 @@ from rucket.service.bucket_replication.targets import (
     TargetFailedError,
 )
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
-from rucket.state.commands import StreamNote
 from rucket.state.rows import find_bucket, prefix_end
 from rucket.state.versions.object_versions import name_of
 
@@ -51,6 +50,7 @@ if TYPE_CHECKING:
     from rucket.service.bucket_replication.notes import PendingComparison
     from rucket.service.bucket_replication.rules import BucketRules
     from rucket.service.bucket_replication.targets import TargetVersion
+    from rucket.state.commands import StreamNote
 
 _SCAN_PART = "scan"
 _RULE_WAIT_MS = 5 * 60 * 1000
@@ -87,11 +87,11 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
         if (first := next(ready, None)) is None:
             sender.held.report(_SCAN_PART, None)
             return []
-        note_key, bucket_id, pending = first
+        note_name, bucket_id, pending = first
         bucket = find_bucket(snapshot, pending.bucket)
     rules = None if bucket is None or bucket.bucket_id != bucket_id else rules_of(bucket)
     if bucket is None or rules is None:
-        return [StreamNote(note_key, None)]
+        return [COMPARISONS[note_name].deletion()]
     held = sender.held
     if held.report(_SCAN_PART, held.guard.hold()):
         return []
@@ -119,10 +119,9 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
         notes.extend(await comparison.run(until_hlc))
 
     await run_all(sender, [partial(compare, key) for key in keys])
-    progress = (
-        None if last is None else COMPARISON.encode(msgspec.structs.replace(pending, after=last))
-    )
-    return [*notes, StreamNote(note_key, progress)]
+    if last is None:
+        return [*notes, COMPARISONS[note_name].deletion()]
+    return [*notes, COMPARISONS[note_name].update(msgspec.structs.replace(pending, after=last))]
 
 
 def _awaits_rule(sender: Sender, snapshot: Snapshot, pending: PendingComparison) -> bool:
@@ -163,8 +162,8 @@ def _keys_with_failures(
 ) -> tuple[list[str], str | None]:
     after = b""
     if pending.after:
-        after = prefix_end(key_prefix(bucket.bucket_id, pending.after)) or b""
-    prefix = failures_prefix(bucket.bucket_id)
+        after = prefix_end(scope(bucket.bucket_id, pending.after)) or b""
+    prefix = scope(bucket.bucket_id)
     with sender.context.index.snapshot() as snapshot:
         failures = failures_of(snapshot, sender.name, prefix, after, _FAILURES_PER_PAGE)
     keys = list({name.key: None for name, _ in failures})
@@ -201,7 +200,7 @@ def missing_earlier_versions(sender: Sender, bucket_id: int, key: str) -> Missin
             for _, _, pending in comparisons_of(snapshot, sender.name, bucket_id)
             if key > pending.after and not pending.is_of_failures
         ]
-        prefix = key_prefix(bucket_id, key)
+        prefix = scope(bucket_id, key)
         failures = failures_of(snapshot, sender.name, prefix, b"", _INLINE_RETRIES_MAX + 1)
     if comparisons:
         return MissingVersions(
@@ -236,10 +235,11 @@ class Comparison:
         records.
         """
         sender, key = self._sender, self._key
-        prefix = key_prefix(self._bucket.bucket_id, key)
+        prefix = scope(self._bucket.bucket_id, key)
         with sender.context.index.snapshot() as snapshot:
             failures = failures_of(snapshot, sender.name, prefix, b"", _FAILURES_PER_KEY_MAX)
-        notes = {name.encode(): StreamNote(name.encode(), None) for name, _ in failures}
+        deletions = (FAILURES[name.encode()].deletion() for name, _ in failures)
+        notes = {note.key: note for note in deletions}
         for name, failure in failures:
             hlc = name.version.hlc
             self._changed[hlc] = self._changed.get(hlc, ()) + failure.changed

@@ -34,14 +34,15 @@ from rucket.model.objects.imports import import_end_hlc
 from rucket.model.records import StreamPosition
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.notes import (
+    COMPARISONS,
+    DEFERRED,
+    FAILURES,
     STREAM_PREFIX,
     PendingComparison,
     comparisons_of,
-    comparisons_prefix,
     deferred_keys_of,
-    deferred_prefix,
-    failures_prefix,
     new_comparison,
+    scope,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
@@ -50,7 +51,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.buckets import iter_buckets
 from rucket.state.commands import EndStream, StreamNote
 from rucket.state.rows import applied_position, find_bucket
-from rucket.state.rules.stream_rules import stream_notes, stream_position, stream_positions
+from rucket.state.rules.stream_rules import stream_position, stream_positions
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -199,9 +200,7 @@ class Follower:
 
     def _load_deferred_keys(self) -> set[KeyName]:
         with self._context.index.snapshot() as snapshot:
-            notes = deferred_keys_of(
-                snapshot, self._sender.name, deferred_prefix(), _DEFERRED_KEYS_MAX
-            )
+            notes = deferred_keys_of(snapshot, self._sender.name, b"", _DEFERRED_KEYS_MAX)
         return {(bucket_id, pending.after) for _, bucket_id, pending in notes}
 
     async def _start_stream(self, applied: StreamPosition) -> int:
@@ -382,19 +381,17 @@ class Follower:
         """Removes a bucket's replication progress records, unless the bucket has rules again."""
         bucket_id = changed.bucket_id
         assert bucket_id is not None, "the bucket had replication rules"
-        for prefix in (
-            failures_prefix(bucket_id),
-            comparisons_prefix(bucket_id),
-            deferred_prefix(bucket_id),
-        ):
+        for kind in (FAILURES, COMPARISONS, DEFERRED):
             while True:
                 with self._context.index.snapshot() as snapshot:
                     bucket = find_bucket(snapshot, changed.bucket)
-                    notes = stream_notes(snapshot, self.name, b"", _NOTES_PER_COMMIT, prefix)
+                    names = kind[scope(bucket_id)].names(
+                        snapshot, _NOTES_PER_COMMIT, b"", self.name
+                    )
                 is_same = bucket is not None and bucket.bucket_id == changed.bucket_id
-                if not notes or (is_same and bucket is not None and rules_of(bucket) is not None):
+                if not names or (is_same and bucket is not None and rules_of(bucket) is not None):
                     break
-                await self._commit_progress(None, [StreamNote(key, None) for key, _ in notes])
+                await self._commit_progress(None, [kind[name].deletion() for name in names])
 
     async def _end_stream(self) -> None:
         """Ends the stream, so that the log is no longer retained for this target.
@@ -453,7 +450,7 @@ class Follower:
         """See `WatchedStream.oldest_pending_hlc`. Covers deferred keys and pending comparisons."""
         if position is None:
             return 0
-        deferred = deferred_keys_of(snapshot, self._sender.name, deferred_prefix(), _LAG_SAMPLE_MAX)
+        deferred = deferred_keys_of(snapshot, self._sender.name, b"", _LAG_SAMPLE_MAX)
         comparisons = comparisons_of(snapshot, self._sender.name)
         notes = [*deferred, *(each for each in comparisons if not each[2].is_of_failures)]
         return min((pending.since_hlc or pending.until_hlc for _, _, pending in notes), default=0)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.feature_versions import HELD_KEYS_VERSION
 from rucket.state.cluster_version import cluster_version
-from rucket.state.regions.returned_versions import returned_versions
+from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.versions.object_versions import find_version
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class HeldKeys:
             if found is None or cluster_version(snapshot) < HELD_KEYS_VERSION:
                 return 0
             newest = found[0]
-            has_returned = newest.hlc <= returned_versions(snapshot).version_hlc
+            has_returned = newest.hlc <= RETURNED.read(snapshot).version_hlc
             return newest.hlc if has_returned or newest.home_region in peers else 0
 
         return await self._context.index.look_up(find) if peers else 0

@@ -10,9 +10,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.bucket_replication.comparison import Comparison, MissingVersions
-from rucket.service.bucket_replication.notes import deferred_keys_of, deferred_prefix, stream_name
+from rucket.service.bucket_replication.notes import (
+    DEFERRED,
+    deferred_keys_of,
+    scope,
+    stream_name,
+)
 from rucket.service.bucket_replication.rules import rules_of
-from rucket.state.commands import StreamNote
 from rucket.state.rows import find_bucket, prefix_end
 from rucket.state.rules.stream_rules import stream_position
 
@@ -22,6 +26,7 @@ if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.sender import KeyName, Sender
     from rucket.model.jobs.holds import Hold
     from rucket.service.bucket_replication.notes import PendingComparison
+    from rucket.state.commands import StreamNote
 
 _NOTES_MAX: Final = 1000
 _DEFERRED_PART: Final = "deferred"
@@ -44,9 +49,7 @@ class LargeObjects:
         """
         sender = self._sender
         with sender.context.index.snapshot() as snapshot:
-            notes = deferred_keys_of(
-                snapshot, sender.name, deferred_prefix(), _NOTES_MAX, self._after
-            )
+            notes = deferred_keys_of(snapshot, sender.name, b"", _NOTES_MAX, self._after)
         names = {(bucket_id, pending.after): pending for _, bucket_id, pending in notes}
         held = self._find_holds(notes)
         if not self._after:
@@ -65,7 +68,7 @@ class LargeObjects:
         self._after = b""
         if held and len(notes) == _NOTES_MAX:
             _, bucket_id, last = notes[-1]
-            self._after = prefix_end(deferred_prefix(bucket_id, last.after)) or b""
+            self._after = prefix_end(scope(bucket_id, last.after)) or b""
         return 0
 
     def _find_holds(
@@ -84,7 +87,7 @@ class LargeObjects:
 
     async def _send(self, name: KeyName, pending: PendingComparison) -> None:
         sender, (bucket_id, key) = self._sender, name
-        prefix = deferred_prefix(bucket_id, key)
+        prefix = scope(bucket_id, key)
         with sender.context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, pending.bucket)
             position = stream_position(snapshot, stream_name(sender.name))
@@ -103,7 +106,7 @@ class LargeObjects:
             if sender.held.guard.predates_start(sent_until_hlc):
                 until_hlc = max(until_hlc, await sender.held.newest_merged_hlc(bucket_id, key))
             notes = await comparison.run(until_hlc)
-        notes += [StreamNote(note_key, None) for note_key, _, _ in requested]
+        notes += [DEFERRED[note_name].deletion() for note_name, _, _ in requested]
         await sender.commit_progress(None, notes)
         with sender.context.index.snapshot() as snapshot:
             if not deferred_keys_of(snapshot, sender.name, prefix, 1):

@@ -11,7 +11,7 @@ from rucket.jobs.bucket_replication.logged_changes import affected_version
 from rucket.policy.requester import Requester
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide
 from rucket.service.bucket_replication.notes import (
-    FAILURE,
+    FAILURES,
     Failure,
     FailureKey,
     stream_name,
@@ -24,11 +24,9 @@ from rucket.service.bucket_replication.targets import (
     TargetFailedError,
     TargetUnavailableError,
 )
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import store_notes
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
-from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.rows import find_bucket
-from rucket.state.rules.stream_rules import stream_note
 from rucket.state.versions.object_versions import find_version, name_of
 
 if TYPE_CHECKING:
@@ -42,6 +40,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import ReplicaTarget
     from rucket.service.context import ServiceContext
+    from rucket.state.commands import StreamNote
 
 KeyName = tuple[int, str]
 """A bucket ID and an object key."""
@@ -183,9 +182,7 @@ class Sender:
         self, position: StreamPosition | None, notes: Sequence[StreamNote]
     ) -> None:
         """Commits progress records and, optionally, the log position that has been processed."""
-        context, stream = self.context, stream_name(self.name)
-        command = NoteStream(new_commit_id(context), stream, position, tuple(notes))
-        committed(await context.commits.commit(command))
+        await store_notes(self.context, stream_name(self.name), *notes, position=position)
 
     def failure(
         self, source: SourceVersion, destination: DestinationBucket, reason: str
@@ -201,11 +198,11 @@ class Sender:
         self.observer.failed()
         changed = {*fields}
         with self.context.index.snapshot() as snapshot:
-            previous = stream_note(snapshot, stream_name(self.name), name.encode())
+            previous = FAILURES[name.encode()].read(snapshot, stream_name(self.name))
         if previous is not None:
-            changed.update(FAILURE.decode(previous).changed)
+            changed.update(previous.changed)
         failure = Failure(reason, self.context.clock.wall_ms(), tuple(sorted(changed)))
-        return StreamNote(name.encode(), FAILURE.encode(failure))
+        return FAILURES[name.encode()].update(failure)
 
 
 async def key_versions(context: ServiceContext, bucket_id: int, key: str) -> list[ObjectMetadata]:

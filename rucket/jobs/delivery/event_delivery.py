@@ -20,7 +20,7 @@ from rucket.model.feature_versions import EVENT_LOSSES_VERSION
 from rucket.ports.jobs import JobName
 from rucket.state.cluster_version import cluster_version
 from rucket.state.delivery.events import event_of
-from rucket.state.delivery.notification_streams import loss_note
+from rucket.state.delivery.notification_streams import LAST_LOSS_MS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -61,7 +61,7 @@ def event_follower(ports: FollowerPorts) -> LogFollower:
     def loss_notes() -> tuple[StreamNote, ...]:
         with ports.index.snapshot() as snapshot:
             is_supported = cluster_version(snapshot) >= EVENT_LOSSES_VERSION
-        return (loss_note(ports.clock.wall_ms()),) if is_supported else ()
+        return (LAST_LOSS_MS.update(ports.clock.wall_ms()),) if is_supported else ()
 
     return LogFollower(STREAM, ports, loss_notes)
 

@@ -21,7 +21,7 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import StreamPosition
 from rucket.service.commits import committed
 from rucket.state.commands import EndStream, NoteStream, decode_command
-from rucket.state.delivery.notification_streams import stream_loss_ms
+from rucket.state.delivery.notification_streams import LAST_LOSS_MS
 from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import is_stream_command, stream_position
@@ -242,7 +242,7 @@ class LogFollower:
         with self._ports.index.snapshot() as snapshot:
             stored = stream_position(snapshot, self._name)
             if stored != self._committed:
-                self.stored_loss_ms = stream_loss_ms(snapshot, self._name)
+                self.stored_loss_ms = LAST_LOSS_MS.read(snapshot, self._name)
             return stored, StreamPosition(*applied_position(snapshot))
 
     def _read(self, done: StreamPosition, applied: StreamPosition) -> RecordBatch:

@@ -14,12 +14,12 @@ from rucket.jobs.delivery.log_follower import end_stream
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeliveryFailedError
 from rucket.ports.jobs import JobName
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import store_notes
 from rucket.service.notifications.set_aside import update_set_aside
 from rucket.service.s3.buckets import iter_buckets
-from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.delivery.notification_streams import (
     RULES_STREAM,
+    SAVED_RULES,
     STREAM_PREFIX,
     current_rules,
     saved_rules,
@@ -136,9 +136,8 @@ class NotificationCleanup:
         lowest_position = min(
             (each.sequence_number for each in positions.values()), default=applied
         )
-        if notes := tuple(StreamNote(key, None) for key, until in page if until <= lowest_position):
-            command = NoteStream(new_commit_id(context), RULES_STREAM, None, notes)
-            committed(await context.commits.commit(command))
+        if notes := [SAVED_RULES[name].deletion() for name, end in page if end <= lowest_position]:
+            await store_notes(context, RULES_STREAM, *notes)
 
     async def _update_undefined(self) -> None:
         """Tracks targets that are missing from the settings, and drops them once they are no longer

@@ -38,7 +38,7 @@ from rucket.service.commits import committed
 from rucket.service.notifications.set_aside import EVENTS_PER_COMMAND
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import SetEventsAside
-from rucket.state.delivery.notification_streams import STREAM_PREFIX, last_loss_ms, loss_note
+from rucket.state.delivery.notification_streams import LAST_LOSS_MS, STREAM_PREFIX
 from rucket.state.delivery.notifications import notifications_for, stored_form
 from rucket.state.set_aside import EVENT, first_event, totals_of
 
@@ -109,7 +109,9 @@ class NotificationDelivery(Delivery[Unsent]):
         self._metrics = metrics
         super().__init__(
             LogFollower(
-                STREAM_PREFIX + self._id, ports, lambda: (loss_note(ports.clock.wall_ms()),)
+                STREAM_PREFIX + self._id,
+                ports,
+                lambda: (LAST_LOSS_MS.update(ports.clock.wall_ms()),),
             )
         )
         self._refusal_logged_s = -math.inf
@@ -150,7 +152,8 @@ class NotificationDelivery(Delivery[Unsent]):
         Also updates the metric that shows when notifications were last lost.
         """
         with self._ports.index.snapshot() as snapshot:
-            self._metrics.set_last_loss(last_loss_ms(snapshot, self._id) / _MS_PER_S)
+            loss_ms = LAST_LOSS_MS.read(snapshot, STREAM_PREFIX + self._id)
+            self._metrics.set_last_loss(loss_ms / _MS_PER_S)
             version = cluster_version(snapshot)
         self._may_set_aside = (
             version >= SET_ASIDE_VERSION and self._destination.set_aside_bytes_max > 0

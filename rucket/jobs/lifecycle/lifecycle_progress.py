@@ -17,9 +17,9 @@ from rucket.model.feature_versions import LIFECYCLE_PROGRESS_VERSION
 from rucket.model.records import Record
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.commands import NoteStream
+from rucket.state.notes import Note
 from rucket.state.rows import Codec
-from rucket.state.rules.stream_rules import stream_note
 from rucket.state.versions.expirations import rules_digest
 
 if TYPE_CHECKING:
@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 SAVE_INTERVAL_S: Final = 2.0
 FAILED_SCANS_MAX: Final = 50
 
-_STREAM: Final = "lifecycle"
-_NOTE: Final = b"progress"
 
 _logger = logging.getLogger(__name__)
 
@@ -59,8 +57,8 @@ class Progress(Record, frozen=True):
     failed: tuple[ScanPosition, ...] = ()
 
 
-_CODEC: Final = Codec(Progress)
 _NONE: Final = Progress()
+_PROGRESS: Final = Note("lifecycle", b"progress", Codec(Progress), _NONE)
 
 
 class PassProgress:
@@ -123,8 +121,7 @@ class PassProgress:
 
     def _load(self) -> Progress:
         try:
-            value = self._context.index.read(lambda rows: stream_note(rows, _STREAM, _NOTE))
-            return _NONE if value is None else _CODEC.decode(value)
+            return self._context.index.read(_PROGRESS.read)
         except (CorruptionError, UnknownFormatError) as error:
             _logger.warning("the lifecycle pass is starting at the first bucket: %s", error)
             return _NONE
@@ -133,8 +130,8 @@ class PassProgress:
         context, progress = self._context, self._current
         version = context.index.read(cluster_version)
         if progress != self._stored and version >= LIFECYCLE_PROGRESS_VERSION:
-            note = StreamNote(_NOTE, None if progress == _NONE else _CODEC.encode(progress))
-            command = NoteStream(new_commit_id(context), _STREAM, None, (note,))
+            note = _PROGRESS.deletion() if progress == _NONE else _PROGRESS.update(progress)
+            command = NoteStream(new_commit_id(context), _PROGRESS.stream, None, (note,))
             try:
                 await context.commits.commit(command)
             except OperatingError as error:  # A full disk must not stop the expiry that frees it.

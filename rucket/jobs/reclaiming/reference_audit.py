@@ -11,12 +11,11 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.jobs.runner import RateLimitedErrorReporter
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
-from rucket.service.commits import committed, new_commit_id
-from rucket.state.commands import NoteStream, StreamNote
+from rucket.service.commits import store_notes
 from rucket.state.inspection.blob_users import REFERENCING_TABLES
 from rucket.state.inspection.row_contents import extents_of, read_full_row
+from rucket.state.notes import Note, unsigned
 from rucket.state.rows import applied_position, filter_referenced
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,9 +27,9 @@ STREAM: Final = "reference-audit"
 POLL_INTERVAL_S: Final = 2.0
 WAIT_S_MAX: Final = 24 * 60 * 60.0
 
-_REQUESTED: Final = b"requested"
-_INTACT: Final = b"intact"
-_DAMAGED: Final = b"damaged"
+_REQUESTED: Final = Note(STREAM, b"requested", unsigned(8), 0)
+_INTACT: Final = Note(STREAM, b"intact", unsigned(8), 0)
+_DAMAGED: Final = Note(STREAM, b"damaged", unsigned(8), 0)
 _ROWS_PER_PAGE: Final = 500
 _PAUSE_TO_WORK_RATIO: Final = 10
 _PAUSE_S_MAX: Final = 60 * 60.0
@@ -88,14 +87,11 @@ class ReferenceAudit:
     def _audited_hlc(self) -> int:
         return max(self._read(_INTACT), self._read(_DAMAGED))
 
-    def _read(self, key: bytes) -> int:
-        note = self._context.index.read(lambda snapshot: stream_note(snapshot, STREAM, key))
-        return int.from_bytes(note or b"")
+    def _read(self, note: Note[int, int]) -> int:
+        return self._context.index.read(note.read)
 
-    async def _write(self, key: bytes, hlc: int) -> None:
-        notes = (StreamNote(key, hlc.to_bytes(8)),)
-        command = NoteStream(new_commit_id(self._context), STREAM, None, notes)
-        committed(await self._context.commits.commit(command))
+    async def _write(self, note: Note[int, int], hlc: int) -> None:
+        await store_notes(self._context, STREAM, note.update(hlc))
 
 
 def _verify_page(snapshot: Snapshot, table: Table, position: bytes) -> bytes | None:

@@ -40,14 +40,16 @@ from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.membership.rejoining import record_empty_start
 from rucket.service.geo.membership.unrecorded_changes import record_deleted_keys
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+    STREAM_PREFIX,
+)
 from rucket.service.geo.refetch.notes import record_peer_status
 from rucket.service.suspect_blobs import supports_refetch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.regions.restore_notes import may_have_unrecorded_changes
-from rucket.state.regions.returned_versions import returned_versions
+from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.comparison_pass import ComparisonPorts
@@ -157,10 +159,10 @@ class RegionComparison:
     def _read(self) -> _Local:
         with self._context.index.snapshot() as snapshot:
             return _Local(
-                notes.pair_state(snapshot, self._name),
-                notes.latest_trigger(snapshot),
+                notes.PAIRS[self._name].read(snapshot),
+                notes.TRIGGER.read(snapshot),
                 applied_position(snapshot)[1],
-                stream_note(snapshot, STREAM_PREFIX + self._name, FULL_SYNC_KEY) is not None,
+                FULL_SYNC.exists(snapshot, STREAM_PREFIX + self._name),
                 not unavailability(snapshot, self._context.settings.region),
             )
 
@@ -169,7 +171,7 @@ class RegionComparison:
         stored = self._read().pair
         changed = msgspec.structs.replace(stored, **fields)
         if changed != stored or other_notes:
-            note = notes.pair_note(self._name, changed)
+            note = notes.PAIRS[self._name].update(changed)
             await notes.commit_notes(self._context, note, *other_notes)
 
     # --- Reasons to compare
@@ -186,7 +188,7 @@ class RegionComparison:
     async def _record_loss(self, reason: str, **fields: Any) -> None:
         _logger.info("comparing with all other regions, because %s", reason)
         self._pass = None
-        loss = notes.loss_note(self._read().applied_hlc + 1)
+        loss = notes.LOSS.update(self._read().applied_hlc + 1)
         await self._update(loss, notes.trigger_note(self._context), **fields)
 
     async def _poll_peer(self) -> PeerStatus:
@@ -235,7 +237,7 @@ class RegionComparison:
         return abs(self._clock.wall_ms() - last.finished_ms) >= pause_s * _MS_PER_S
 
     def _has_returned_versions(self, last: PassReport) -> bool:
-        merged_hlc = self._context.index.read(returned_versions).merged_hlc
+        merged_hlc = self._context.index.read(RETURNED.read).merged_hlc
         if len(self._context.settings.other_regions) == 1 or merged_hlc <= last.sender_hlc:
             return False
         # A pass would have to be repeated if versions were still arriving.

@@ -28,12 +28,13 @@ from rucket.model.messages.region_messages import Batch, Result, SentVersion
 from rucket.model.records import NULL_VERSION
 from rucket.ports.index import Table, read_ahead
 from rucket.service.geo.moves.move_links import find_dependent_deletions
-from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+)
 from rucket.state.changes import RemovalChange, VersionChange
 from rucket.state.commands import DeleteObject, decode_command
 from rucket.state.rows import find_bucket
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_position
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import decode_history_key
 
@@ -166,10 +167,8 @@ class DeletionsAhead:
         ):
             salt = ports.gateway.random.token_bytes(hashlib.blake2b.SALT_SIZE)
             self._round = current = _Round(stalled_at, salt, started_s)
-            sync = ports.gateway.index.read(
-                lambda snapshot: stream_note(snapshot, ports.stream, FULL_SYNC_KEY)
-            )
-            if sync is not None and not FullSync.decode(sync).knows_removals:
+            sync = ports.gateway.index.read(lambda snapshot: FULL_SYNC.read(snapshot, ports.stream))
+            if sync is not None and not sync.knows_removals:
                 current.tombstones_from = b""
         for _ in range(_READS_MAX):
             # A copy may have been copied again, so even later contents can replace a deletion.

@@ -5,20 +5,20 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from rucket.model.errors import RegionRejectedError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.region_messages import PROTOCOL_VERSION
 from rucket.service.geo.compatibility.iam import iam_support_note
-from rucket.service.geo.progress.stream_notes import SENT_KEY, TARGETS_KEY
+from rucket.service.geo.progress.stream_notes import (
+    SENT,
+    TARGETS,
+)
 from rucket.service.geo.progress.watermarks import (
     has_reported_progress,
     received_position,
     replicated_to_targets,
 )
 from rucket.service.identity.root_key import root_key_checksum
-from rucket.state.commands import StreamNote
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
@@ -97,8 +97,7 @@ class Handshakes:
         with self._ports.gateway.index.snapshot() as snapshot:
             recorded = replicated_to_targets(snapshot, self._ports.other.name)
         if recorded != self.replicated:
-            note = StreamNote(TARGETS_KEY, msgspec.msgpack.encode(self.replicated))
-            await self._ports.commit_notes(note)
+            await self._ports.commit_notes(TARGETS.update(self.replicated))
 
     async def _record_iam_support(self) -> None:
         with self._ports.gateway.index.snapshot() as snapshot:
@@ -118,5 +117,5 @@ class Handshakes:
             return
         sent_ms = physical_ms_of(min(sent_hlcs.values()))
         if sent_ms - self._sent_ms > _SENT_NOTE_INTERVAL_MS:
-            await self._ports.commit_notes(StreamNote(SENT_KEY, msgspec.msgpack.encode(sent_hlcs)))
+            await self._ports.commit_notes(SENT.update(sent_hlcs))
             self._sent_ms = sent_ms

@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import store_notes
 from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
-from rucket.state.commands import NoteStream
 
 if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
@@ -50,5 +49,4 @@ class StreamPorts(msgspec.Struct, frozen=True):
         self, *notes: StreamNote, position: StreamPosition | None = None
     ) -> None:
         """Durably stores notes of the stream, and optionally a new position."""
-        command = NoteStream(new_commit_id(self.gateway), self.stream, position, notes)
-        committed(await self.gateway.commits.commit(command))
+        await store_notes(self.gateway, self.stream, *notes, position=position)

@@ -52,7 +52,10 @@ from rucket.service.geo.membership.joining import join_if_new
 from rucket.service.geo.moves.move_order import MoveOrder
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.relayed_removals import relayed_removals
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STATE_KEY, decode_state
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+    STATE,
+)
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,
@@ -60,9 +63,9 @@ from rucket.state.changes import (
     changes_of,
     should_replicate,
 )
-from rucket.state.commands import StreamNote, decode_command
+from rucket.state.commands import decode_command
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -274,21 +277,20 @@ class RegionStream:
         self._update_state()
         if new_sync is not None:
             # Once the region has received a position, its handshake no longer reveals the loss.
-            await self._status.commit(position, StreamNote(FULL_SYNC_KEY, new_sync.encode()))
+            await self._status.commit(position, FULL_SYNC.update(new_sync))
         connection.position, connection.heard = position, None if heard is None else position
 
     def _load(self) -> tuple[StreamPosition, FullSync | None]:
         with self._ports.index.snapshot() as snapshot:
             position = stream_position(snapshot, self.name)
-            full_sync = stream_note(snapshot, self.name, FULL_SYNC_KEY)
-            state = stream_note(snapshot, self.name, STATE_KEY)
             self._withholding.load(snapshot)
             applied = StreamPosition(*applied_position(snapshot))
-        self._attempted_number = applied.sequence_number
-        if state is not None:
-            self._status.sent_count = decode_state(state).sent_count
+            self._attempted_number = applied.sequence_number
+            if (state := STATE.read(snapshot, self.name)) is not None:
+                self._status.sent_count = state.sent_count
+            full_sync = FULL_SYNC.read(snapshot, self.name)
         if full_sync is not None:
-            return position or applied, FullSync.decode(full_sync)
+            return position or applied, full_sync
         return position or applied, self._new_full_sync(applied) if position is None else None
 
     def _new_full_sync(self, position: StreamPosition, since_hlc: int = 0) -> FullSync:
@@ -357,8 +359,8 @@ class RegionStream:
             recorded = StoredProgress(position, self._status.state, full_sync)
         if connection.stored is not None and position != connection.stored.position:
             self._local_failure_count = 0
-        progress = None if full_sync is None else full_sync.encode()
-        await self._status.commit(position, StreamNote(FULL_SYNC_KEY, progress))
+        note = FULL_SYNC.deletion() if full_sync is None else FULL_SYNC.update(full_sync)
+        await self._status.commit(position, note)
         connection.stored, connection.stored_at_s, connection.heard = recorded, now_s, position
         connection.has_moved = position != connection.position
 
@@ -478,9 +480,8 @@ class RegionStream:
         count as pending.
         """
         self._retries.measure(snapshot)  # `report_lag` adds the pending versions.
-        full_sync = stream_note(snapshot, self.name, FULL_SYNC_KEY)
-        if full_sync is not None:
-            return FullSync.decode(full_sync).since_hlc
+        if (full_sync := FULL_SYNC.read(snapshot, self.name)) is not None:
+            return full_sync.since_hlc
         return self._created_hlc if position is None else 0
 
     async def _prepare(self, changes: Sequence[Change], *, is_scan: bool) -> Sequence[Change]:

@@ -23,6 +23,7 @@ from rucket.model.feature_versions import PENDING_FROM_VERSION
 from rucket.model.messages.region_messages import SentVersion
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.pending import (
+    PENDING,
     PendingBacklog,
     pending_backlog,
     pending_versions,
@@ -30,9 +31,7 @@ from rucket.service.geo.progress.pending import (
 from rucket.service.geo.sending.delivery import MERGED
 from rucket.service.geo.sending.piece_sending import pieces_of
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import StreamNote
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import stream_note
 from rucket.state.versions.lock_history import has_locks
 
 if TYPE_CHECKING:
@@ -43,6 +42,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.progress.pending import PendingVersion
     from rucket.service.geo.sending.outgoing import OutgoingBatch
     from rucket.state.changes import Change
+    from rucket.state.commands import StreamNote
 
 _PAGE_SIZE: Final = 100
 _RETRIED_PER_PAGE: Final = 1000
@@ -117,7 +117,7 @@ class Retries:
                 new = [
                     each
                     for each in page
-                    if stream_note(snapshot, self._stream, each.note_key) is None
+                    if not PENDING[each.note_name].exists(snapshot, self._stream)
                 ]
             for each in new[:_LOGGED_PER_PAGE_MAX]:
                 _logger.error(
@@ -180,7 +180,7 @@ class Retries:
         with self._ports.gateway.index.snapshot() as snapshot:
             self._page = pending_versions(snapshot, self._stream, _RETRIED_PER_PAGE, self._after)
         if len(self._page) == _RETRIED_PER_PAGE:
-            self._after = self._page[-1].note_key
+            self._after = self._page[-1].note_name
         else:
             self._after = b""
             self._pause()
@@ -210,7 +210,7 @@ class Retries:
             resolved += [each for each in covered if each.retried not in unconfirmed]
         for start in range(0, len(resolved), _PAGE_SIZE):
             page = resolved[start : start + _PAGE_SIZE]
-            await self._commit([StreamNote(each.note_key, None) for each in page])
+            await self._commit([PENDING[each.note_name].deletion() for each in page])
         return bool(resolved)
 
     async def _is_lost_conflict(self, sent: OutgoingBatch, index: int) -> bool:

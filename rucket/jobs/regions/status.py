@@ -18,12 +18,15 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.service.geo.progress.stream_notes import STATE_KEY, StreamState
-from rucket.state.commands import StreamNote
+from rucket.service.geo.progress.stream_notes import (
+    STATE,
+    StreamState,
+)
 
 if TYPE_CHECKING:
     from rucket.jobs.regions.ports import StreamPorts
     from rucket.model.records import StreamPosition
+    from rucket.state.commands import StreamNote
 
 _logger = logging.getLogger(__name__)
 
@@ -94,5 +97,4 @@ class StreamStatus:
     async def commit(self, position: StreamPosition | None = None, *notes: StreamNote) -> None:
         """Stores the state, together with a new position and further notes."""
         state = msgspec.structs.replace(self.state, sent_count=self.sent_count)
-        note = StreamNote(STATE_KEY, msgspec.msgpack.encode(state))
-        await self._ports.commit_notes(note, *notes, position=position)
+        await self._ports.commit_notes(STATE.update(state), *notes, position=position)

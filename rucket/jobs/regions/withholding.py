@@ -8,11 +8,12 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.feature_versions import IMPORTS_VERSION
 from rucket.model.identifiers.imported_ids import is_imported
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, WITHHELD_KEY
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+    WITHHELD,
+)
 from rucket.state.changes import EntityChange, VersionChange
-from rucket.state.commands import StreamNote
 from rucket.state.entity_kinds import KINDS
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -33,8 +34,7 @@ class Withholding:
 
     def load(self, snapshot: Snapshot) -> None:
         """Reads the stored record, which another leader may have changed."""
-        note = stream_note(snapshot, self._ports.stream, WITHHELD_KEY)
-        self._at_version = None if note is None else int.from_bytes(note)
+        self._at_version = WITHHELD.read(snapshot, self._ports.stream)
 
     async def filter(self, changes: Sequence[Change]) -> Sequence[Change]:
         """Filters out the entities that the other region does not support, and durably records that
@@ -62,8 +62,7 @@ class Withholding:
         ]
         recorded = self._at_version
         if len(supported) < len(changes) and (recorded is None or recorded > peer_version):
-            note = StreamNote(WITHHELD_KEY, peer_version.to_bytes(2))
-            await self._ports.commit_notes(note)
+            await self._ports.commit_notes(WITHHELD.update(peer_version))
             self._at_version = peer_version
         return supported
 
@@ -74,7 +73,6 @@ class Withholding:
         if self._at_version is None or self._at_version >= self._handshakes.peer_version:
             return None
         full_sync = FullSync.entities_only(now_hlc)
-        notes = StreamNote(FULL_SYNC_KEY, full_sync.encode()), StreamNote(WITHHELD_KEY, None)
-        await self._ports.commit_notes(*notes)
+        await self._ports.commit_notes(FULL_SYNC.update(full_sync), WITHHELD.deletion())
         self._at_version = None
         return full_sync

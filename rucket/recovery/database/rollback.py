@@ -17,7 +17,7 @@ from rucket.ports.database import Mark, Status, stored_key
 from rucket.ports.index import Table
 from rucket.ports.jobs import DELETING_JOBS
 from rucket.recovery.database.stopped_node import DatabaseChangedError
-from rucket.state.job_controls import paused_key
+from rucket.state.job_controls import PAUSED
 
 if TYPE_CHECKING:
     from rucket.ports.database import Head
@@ -52,7 +52,9 @@ def recover(node: StoppedNode, *, is_confirmed: bool) -> str:
         head = _begin_history(node, bound, head)
     if head.status is Status.LOADING:
         # These jobs could destroy the blobs of lost writes, or the backups that contain them.
-        pauses = {stored_key(Table.STREAMS, paused_key(job)): (b"", b"") for job in DELETING_JOBS}
+        pauses = {
+            stored_key(Table.STREAMS, PAUSED[job].row_key()): (b"", b"") for job in DELETING_JOBS
+        }
         if not (
             node.database.load(head.mark.cluster_id, pauses)
             and node.database.replace_head(head, head.mark, Status.ACTIVE)

@@ -11,16 +11,14 @@ from rucket.service.bucket_replication.notes import (
     PendingComparison,
     comparisons_of,
     deferred_keys_of,
-    deferred_prefix,
     failures_of,
-    failures_prefix,
     new_comparison,
+    scope,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import new_commit_id, store_notes
 from rucket.service.s3.buckets import existing_bucket
-from rucket.state.commands import NoteStream
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_position
 
@@ -79,8 +77,8 @@ def get_replication_status(context: ServiceContext, name: str) -> list[TargetVie
 
 def _target_view(snapshot: Snapshot, bucket_id: int, target: str, runs_as: str) -> TargetView:
     position = stream_position(snapshot, stream_name(target))
-    prefix = failures_prefix(bucket_id)
-    deferred = deferred_keys_of(snapshot, target, deferred_prefix(bucket_id), _DEFERRED_MAX)
+    prefix = scope(bucket_id)
+    deferred = deferred_keys_of(snapshot, target, prefix, _DEFERRED_MAX)
     done_hlc = 0
     if position is not None and len(deferred) < _DEFERRED_MAX:
         done_hlc = min([position.hlc, *(each.sent_until_hlc for _, _, each in deferred)])
@@ -124,7 +122,5 @@ async def retry_replication(context: ServiceContext, name: str, *, compares_all:
             sent_until_hlc=0 if compares_all else now_hlc,
         )
         note = new_comparison(bucket.bucket_id, comparison, new_commit_id(context))
-        commit_id = new_commit_id(context)
-        command = NoteStream(commit_id, stream_name(target), None, (note,))
-        committed(await context.commits.commit(command))
+        await store_notes(context, stream_name(target), note)
     return targets

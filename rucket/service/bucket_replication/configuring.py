@@ -13,10 +13,9 @@ from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
 from rucket.service.bucket_replication.notes import PendingComparison, new_comparison, stream_name
 from rucket.service.bucket_replication.status import replication_watermarks
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import new_commit_id, store_notes
 from rucket.service.s3 import buckets
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import NoteStream
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_position
 
@@ -64,8 +63,7 @@ async def put_rules(
     note = new_comparison(bucket.bucket_id, comparison, new_commit_id(context))
     for name in sorted(to_compare):
         # Without this record, a crash after the next commit would leave existing objects unsent.
-        command = NoteStream(new_commit_id(context), stream_name(name), None, (note,))
-        committed(await context.commits.commit(command))
+        await store_notes(context, stream_name(name), note)
     await buckets.put_configuration(context, bucket, REPLICATION, encode_configuration(stored))
     with context.index.snapshot() as snapshot:
         # An existing stream may have ended in the meantime. A stream that ends checks for rules
@@ -75,9 +73,7 @@ async def put_rules(
         notes = (note,) if name in to_compare else ()
         position = now if positions[name] is None else None
         if notes or position:
-            commit_id = new_commit_id(context)
-            command = NoteStream(commit_id, stream_name(name), position, notes)
-            committed(await context.commits.commit(command))
+            await store_notes(context, stream_name(name), *notes, position=position)
 
 
 def _spans(

@@ -20,18 +20,16 @@ import msgspec
 
 from rucket.model.identifiers.imported_ids import split_internal_id
 from rucket.model.records import Record, VersionName
-from rucket.state.commands import StreamNote
+from rucket.state.notes import Note
 from rucket.state.rows import Codec, decode_ordered, ordered
-from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
+    from rucket.state.commands import StreamNote
 
 STREAM_PREFIX: Final = "replication/"
 COMPARISONS_MAX: Final = 1000
-_FAILURE, _COMPARISON, _DEFERRED = b"f", b"l", b"a"
 _NUMBER = struct.Struct(">Q")
-_BUCKET_END = len(_FAILURE) + _NUMBER.size
 
 Hlc = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -80,8 +78,9 @@ class PendingComparison(Record, frozen=True):
     sent_until_hlc: Hlc = 0
 
 
-FAILURE = Codec(Failure)
-COMPARISON = Codec(PendingComparison)
+FAILURES: Final = Note(STREAM_PREFIX + "*", b"f", Codec(Failure), None)
+COMPARISONS: Final = Note(STREAM_PREFIX + "*", b"l", Codec(PendingComparison), None)
+DEFERRED: Final = Note(STREAM_PREFIX + "*", b"a", Codec(PendingComparison), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,10 +93,10 @@ class FailureKey:
     destination_bucket: str
 
     def encode(self) -> bytes:
-        """Encodes the key of the failure note."""
+        """Encodes the name of the failure note."""
         return b"".join(
             (
-                key_prefix(self.bucket_id, self.key),
+                scope(self.bucket_id, self.key),
                 _NUMBER.pack(self.version.hlc),
                 self.version.version_id,
                 self.destination_bucket.encode(),
@@ -105,58 +104,34 @@ class FailureKey:
         )
 
 
-def key_prefix(bucket_id: int, key: str) -> bytes:
-    """The key prefix of an object's failure notes."""
-    return failures_prefix(bucket_id) + ordered(key)
+def scope(bucket_id: int, key: str | None = None) -> bytes:
+    """Returns the start of the names of a bucket's notes, or of one object's notes."""
+    return _NUMBER.pack(bucket_id) + (b"" if key is None else ordered(key))
 
 
-def failures_prefix(bucket_id: int | None = None) -> bytes:
-    """The key prefix for failure notes, covering one bucket or all buckets."""
-    return _FAILURE if bucket_id is None else _FAILURE + _NUMBER.pack(bucket_id)
-
-
-def comparisons_prefix(bucket_id: int | None = None) -> bytes:
-    """The key prefix for comparison notes, covering one bucket or all buckets."""
-    return _COMPARISON if bucket_id is None else _COMPARISON + _NUMBER.pack(bucket_id)
-
-
-def decode_failure_key(note_key: bytes) -> FailureKey:
-    """Decodes the key of a failure note."""
-    (bucket_id,) = _NUMBER.unpack_from(note_key, len(_FAILURE))
-    key, end = decode_ordered(note_key, _BUCKET_END)
-    (hlc,) = _NUMBER.unpack_from(note_key, end)
-    end += _NUMBER.size
-    version_id, destination = split_internal_id(note_key[end:])
+def _failure_key(name: bytes) -> FailureKey:
+    (bucket_id,) = _NUMBER.unpack_from(name)
+    key, end = decode_ordered(name, _NUMBER.size)
+    (hlc,) = _NUMBER.unpack_from(name, end)
+    version_id, destination = split_internal_id(name[end + _NUMBER.size :])
     return FailureKey(bucket_id, key, VersionName(hlc, version_id), destination)
 
 
 def failures_of(
     snapshot: Snapshot, target: str, prefix: bytes, after: bytes, limit: int
 ) -> list[tuple[FailureKey, Failure]]:
-    """Returns the failures whose note keys start with `prefix` and follow `after`."""
-    notes = stream_notes(snapshot, stream_name(target), after, limit, prefix)
-    return [(decode_failure_key(key), FAILURE.decode(value)) for key, value in notes]
+    """Returns the failures whose note names start with `prefix` and follow `after`."""
+    found = FAILURES[prefix].scan(snapshot, limit, after, stream_name(target))
+    return [(_failure_key(name), failure) for name, failure in found.items()]
 
 
 def comparisons_of(
     snapshot: Snapshot, target: str, bucket_id: int | None = None
 ) -> list[tuple[bytes, int, PendingComparison]]:
-    """Returns the pending comparisons as (note key, bucket ID, comparison)."""
-    prefix = comparisons_prefix(bucket_id)
-    notes = stream_notes(snapshot, stream_name(target), b"", COMPARISONS_MAX, prefix)
-    return [
-        (key, _NUMBER.unpack_from(key, len(_COMPARISON))[0], COMPARISON.decode(value))
-        for key, value in notes
-    ]
-
-
-def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
-    """Returns the prefix of the notes that `defer_key` builds.
-
-    The arguments narrow the prefix to one bucket or one object.
-    """
-    bucket = b"" if bucket_id is None else _NUMBER.pack(bucket_id)
-    return _DEFERRED + bucket + (b"" if key is None else ordered(key))
+    """Returns the pending comparisons as (note name, bucket ID, comparison)."""
+    notes = COMPARISONS if bucket_id is None else COMPARISONS[scope(bucket_id)]
+    found = notes.scan(snapshot, COMPARISONS_MAX, stream=stream_name(target))
+    return [(name, _NUMBER.unpack_from(name)[0], each) for name, each in found.items()]
 
 
 def defer_key(bucket_id: int, comparison: PendingComparison) -> StreamNote:
@@ -164,26 +139,21 @@ def defer_key(bucket_id: int, comparison: PendingComparison) -> StreamNote:
 
     The note covers the key in `comparison.after`, and its versions up to `comparison.until_hlc`.
     """
-    note_key = deferred_prefix(bucket_id, comparison.after) + _NUMBER.pack(comparison.since_hlc)
-    return StreamNote(note_key, COMPARISON.encode(comparison))
+    name = scope(bucket_id, comparison.after) + _NUMBER.pack(comparison.since_hlc)
+    return DEFERRED[name].update(comparison)
 
 
 def deferred_keys_of(
     snapshot: Snapshot, target: str, prefix: bytes, limit: int, after: bytes = b""
 ) -> list[tuple[bytes, int, PendingComparison]]:
     """Like `comparisons_of`, but returns the deferred keys."""
-    notes = stream_notes(snapshot, stream_name(target), after, limit, prefix)
-    return [
-        (key, _NUMBER.unpack_from(key, len(_DEFERRED))[0], COMPARISON.decode(value))
-        for key, value in notes
-    ]
+    found = DEFERRED[prefix].scan(snapshot, limit, after, stream_name(target))
+    return [(name, _NUMBER.unpack_from(name)[0], each) for name, each in found.items()]
 
 
 def new_comparison(bucket_id: int, comparison: PendingComparison, token: bytes) -> StreamNote:
     """Builds the note that requests a comparison between a bucket and its target.
 
-    `token` makes the note key unique.
+    `token` makes the note's name unique.
     """
-    return StreamNote(
-        comparisons_prefix(bucket_id) + token[: _NUMBER.size], COMPARISON.encode(comparison)
-    )
+    return COMPARISONS[scope(bucket_id) + token[: _NUMBER.size]].update(comparison)

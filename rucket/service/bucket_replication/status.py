@@ -10,19 +10,18 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.notes import (
+    DEFERRED,
+    FAILURES,
     STREAM_PREFIX,
     FailureKey,
     comparisons_of,
     deferred_keys_of,
-    deferred_prefix,
     failures_of,
-    failures_prefix,
+    scope,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.state.rules.stream_rules import (
-    stream_note,
-    stream_notes,
     stream_position,
     stream_positions,
 )
@@ -86,8 +85,8 @@ def replication_watermarks(snapshot: Snapshot) -> dict[str, int]:
         if not stream.startswith(STREAM_PREFIX):
             continue
         target = stream.removeprefix(STREAM_PREFIX)
-        failures = failures_of(snapshot, target, failures_prefix(), b"", _NOTES_MAX)
-        deferred = deferred_keys_of(snapshot, target, deferred_prefix(), _NOTES_MAX)
+        failures = failures_of(snapshot, target, b"", b"", _NOTES_MAX)
+        deferred = deferred_keys_of(snapshot, target, b"", _NOTES_MAX)
         comparisons = comparisons_of(snapshot, target)
         timestamps = [position.hlc, *(name.version.hlc - 1 for name, _ in failures)]
         timestamps += [comparison.sent_until_hlc for _, _, comparison in (*deferred, *comparisons)]
@@ -150,12 +149,12 @@ def _status_at(
 ) -> str:
     stream = stream_name(destination.target)
     failure = FailureKey(bucket.bucket_id, key, name_of(metadata), destination.bucket)
-    if stream_note(snapshot, stream, failure.encode()) is not None:
+    if FAILURES[failure.encode()].exists(snapshot, stream):
         return FAILED
     position = stream_position(snapshot, stream)
     if position is None or position.hlc < selected_hlc:
         return PENDING
-    if stream_notes(snapshot, stream, b"", 1, deferred_prefix(bucket.bucket_id, key)):
+    if DEFERRED[scope(bucket.bucket_id, key)].names(snapshot, 1, stream=stream):
         return PENDING
     awaits_comparison = any(
         metadata.hlc <= comparison.until_hlc

@@ -13,10 +13,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.ports.index import Table
-from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.rows import ordered
-from rucket.state.rules.stream_rules import stream_notes
+from rucket.state.commands import NoteStream
+from rucket.state.notes import RAW, Note
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,6 +24,7 @@ if TYPE_CHECKING:
 
 
 _STREAM: Final = "audit/"
+_RECORDS: Final = Note(_STREAM + "*", b"", RAW, None)
 _HLC_BYTES: Final = 8
 
 
@@ -41,18 +40,18 @@ def store_record(audited: Audited, hlc: int, transaction: Transaction) -> None:
     """Queues the record of a command that has taken effect, once for each sink."""
     key = hlc.to_bytes(_HLC_BYTES, "big") + audited.commit_id
     for sink in audited.sinks:
-        transaction.put(Table.STREAMS, ordered(_STREAM + sink) + key, audited.record)
+        _RECORDS[key].store(transaction, audited.record, _STREAM + sink)
 
 
 def pending_audit_records(snapshot: Snapshot, sink: str, limit: int) -> list[PendingAuditRecord]:
     """Returns the oldest undelivered records of a sink, in log order."""
     return [
         PendingAuditRecord(key, int.from_bytes(key[:_HLC_BYTES], "big"), record)
-        for key, record in stream_notes(snapshot, _STREAM + sink, b"", limit)
+        for key, record in _RECORDS.scan(snapshot, limit, stream=_STREAM + sink).items()
     ]
 
 
 def acknowledge(commit_id: bytes, sink: str, records: Sequence[PendingAuditRecord]) -> NoteStream:
     """Builds the command that removes delivered records."""
-    notes = tuple(StreamNote(record.key, None) for record in records)
+    notes = tuple(_RECORDS[record.key].deletion() for record in records)
     return NoteStream(commit_id, _STREAM + sink, None, notes)

@@ -28,7 +28,7 @@ from rucket.model.records import Record, StreamPosition
 from rucket.ports.index import Table
 from rucket.state.buckets.bucket_scan import buckets_with
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import StreamNote
+from rucket.state.notes import Encoding, Note
 from rucket.state.rows import (
     BUCKET,
     STREAM_POSITION,
@@ -36,12 +36,9 @@ from rucket.state.rows import (
     applied_position,
     find_bucket,
     ordered,
-    prefix_end,
 )
 from rucket.state.rules.stream_rules import (
     delete_stream,
-    stream_note,
-    stream_notes,
     stream_position,
     stream_positions,
 )
@@ -57,7 +54,6 @@ if TYPE_CHECKING:
 STREAM_PREFIX: Final = "notifications/"
 RULES_STREAM: Final = "notification-rules"
 
-_LOST: Final = b"lost"
 _U64: Final = struct.Struct(">Q")
 
 
@@ -75,7 +71,11 @@ class BucketRules(Record, frozen=True):
         return decode_configuration(StoredNotifications, self.document).rules
 
 
-BUCKET_RULES: Final = Codec(BucketRules)
+SAVED_RULES: Final = Note(RULES_STREAM, b"", Codec(BucketRules), None)
+
+_MILLISECONDS: Final = Encoding[int](_U64.pack, lambda value: _U64.unpack(value)[0])
+LAST_LOSS_MS: Final = Note(f"events|{STREAM_PREFIX}*", b"lost", _MILLISECONDS, 0)
+"""The time at which a stream last lost events, or 0 if it never has."""
 
 
 def current_rules(bucket: BucketInfo | None) -> BucketRules:
@@ -101,8 +101,7 @@ def save_replaced_rules(
         after = current_rules(find_bucket(transaction, name))
         if before == after:
             continue
-        saved = ordered(RULES_STREAM) + ordered(name) + _U64.pack(entry.sequence_number)
-        transaction.put(Table.STREAMS, saved, BUCKET_RULES.encode(before))
+        SAVED_RULES[ordered(name) + _U64.pack(entry.sequence_number)].store(transaction, before)
         _create_positions(transaction, after, entry)
 
 
@@ -129,17 +128,15 @@ def _create_positions(transaction: Transaction, active_rules: BucketRules, entry
 
 def rules_at(snapshot: Snapshot, bucket_name: str, sequence_number: int) -> BucketRules:
     """Returns the rules that were in force when a log record was applied."""
-    bucket = ordered(RULES_STREAM) + ordered(bucket_name)
-    later = snapshot.scan(Table.STREAMS, bucket + _U64.pack(sequence_number), prefix_end(bucket), 1)
-    if later:
-        return BUCKET_RULES.decode(later[0][1])
-    return current_rules(find_bucket(snapshot, bucket_name))
+    bucket = ordered(bucket_name)
+    later = SAVED_RULES[bucket].scan(snapshot, 1, after=bucket + _U64.pack(sequence_number - 1))
+    return later.popitem()[1] if later else current_rules(find_bucket(snapshot, bucket_name))
 
 
 def saved_rules(snapshot: Snapshot, after: bytes, limit: int) -> list[tuple[bytes, int]]:
-    """Returns a page of the notes in `RULES_STREAM`, as pairs of key and sequence number."""
-    notes = stream_notes(snapshot, RULES_STREAM, after, limit)
-    return [(key, _U64.unpack(key[-_U64.size :])[0]) for key, _ in notes]
+    """Returns a page of `SAVED_RULES`, as pairs of name and sequence number."""
+    names = SAVED_RULES.names(snapshot, limit, after)
+    return [(name, _U64.unpack(name[-_U64.size :])[0]) for name in names]
 
 
 def target_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
@@ -149,22 +146,6 @@ def target_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
         for name, position in stream_positions(snapshot).items()
         if name.startswith(STREAM_PREFIX)
     }
-
-
-def loss_note(time_ms: int) -> StreamNote:
-    """Builds the note that records when a target lost events."""
-    return StreamNote(_LOST, _U64.pack(time_ms))
-
-
-def last_loss_ms(snapshot: Snapshot, target: str) -> int:
-    """Returns the time at which a target last lost events, or 0 if it never has."""
-    return stream_loss_ms(snapshot, STREAM_PREFIX + target)
-
-
-def stream_loss_ms(snapshot: Snapshot, stream: str) -> int:
-    """Returns the time in a stream's `loss_note`, or 0 if the stream has no such note."""
-    note = stream_note(snapshot, stream, _LOST)
-    return 0 if note is None else int(_U64.unpack(note)[0])
 
 
 def skip_pending_notifications(transaction: Transaction) -> None:

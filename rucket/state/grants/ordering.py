@@ -56,8 +56,8 @@ from rucket.state.commands import (
 from rucket.state.grants.lost_grants import document_timestamps, without_replaced_changes
 from rucket.state.grants.pending_grants import (
     PENDING_GRANT,
-    PROGRESS_STREAM,
-    RELAY_STREAM,
+    PROGRESS,
+    RELAYS,
     AwaitedChange,
     EarlierRow,
     PendingGrant,
@@ -69,7 +69,6 @@ from rucket.state.grants.pending_grants import (
 from rucket.state.regions.entities import ENTITY
 from rucket.state.rows import BUCKET, Codec, find_bucket
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -102,7 +101,7 @@ class _UntimedAccess(Record, frozen=True):
 
 def reports_progress(command: Command) -> bool:
     """Returns whether a command can release grants."""
-    return isinstance(command, NoteStream) and command.name in (PROGRESS_STREAM, RELAY_STREAM)
+    return isinstance(command, NoteStream) and command.name in (PROGRESS.stream, RELAYS.stream)
 
 
 def update_pending_grants(
@@ -128,7 +127,7 @@ def update_pending_grants(
 
 def _record(command: Command, hlc: int, replaced: Replaced, transaction: Transaction) -> None:
     progress = reported_progress(transaction)
-    if not progress and not stream_notes(transaction, RELAY_STREAM, b"", 1):
+    if not progress and not RELAYS.names(transaction, 1):
         return
     grants = [_identity_grant(command, replaced, transaction)]
     grants += [

@@ -18,14 +18,12 @@ from rucket.model.grant_order import DeliveryProgress, PendingSummary
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
+from rucket.state.notes import Note
 from rucket.state.rows import Codec, prefix_end
-from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
-PROGRESS_STREAM: Final = "grant-order"
-RELAY_STREAM: Final = "grant-relays"
 
 _HLC_SIZE_BYTES: Final = 8
 
@@ -82,8 +80,8 @@ class PendingGrant(Record, frozen=True):
 
 
 PENDING_GRANT: Final = Codec(PendingGrant)
-PROGRESS: Final = Codec(DeliveryProgress)
-RELAYED_GRANT: Final = Codec(RelayedGrant)
+PROGRESS: Final = Note("grant-order", b"", Codec(DeliveryProgress), None)
+RELAYS: Final = Note("grant-relays", b"", Codec(RelayedGrant), None)
 
 
 def pending_grant_key(hlc: int, bucket: str) -> bytes:
@@ -105,22 +103,20 @@ def pending_summary(snapshot: Snapshot) -> PendingSummary:
 
 def reported_progress(snapshot: Snapshot) -> dict[str, DeliveryProgress]:
     """Returns the last report of each region. Regions of earlier releases send no reports."""
-    notes = stream_notes(snapshot, PROGRESS_STREAM, b"", sys.maxsize)
-    return {region.decode(): PROGRESS.decode(value) for region, value in notes}
+    return {region.decode(): each for region, each in PROGRESS.scan(snapshot, sys.maxsize).items()}
 
 
-def relay_key(hlc: int, region: str) -> bytes:
-    """Returns the key of the note which records that a change is pending in a region."""
-    return hlc.to_bytes(_HLC_SIZE_BYTES) + region.encode()
+def relay(hlc: int, region: str) -> Note[RelayedGrant, None]:
+    """Returns the note which records that a change is pending in a region."""
+    return RELAYS[hlc.to_bytes(_HLC_SIZE_BYTES) + region.encode()]
 
 
 def relayed_grants(
     snapshot: Snapshot, hlc: int | None = None
 ) -> dict[tuple[int, str], RelayedGrant]:
     """Returns the peers' pending changes by timestamp and region. `hlc` selects one change."""
-    prefix = b"" if hlc is None else relay_key(hlc, "")
-    found = {}
-    for key, value in stream_notes(snapshot, RELAY_STREAM, b"", sys.maxsize, prefix):
-        timestamp, region = key[:_HLC_SIZE_BYTES], key[_HLC_SIZE_BYTES:]
-        found[int.from_bytes(timestamp), region.decode()] = RELAYED_GRANT.decode(value)
-    return found
+    found = (RELAYS if hlc is None else relay(hlc, "")).scan(snapshot, sys.maxsize)
+    return {
+        (int.from_bytes(name[:_HLC_SIZE_BYTES]), name[_HLC_SIZE_BYTES:].decode()): each
+        for name, each in found.items()
+    }

@@ -1,31 +1,39 @@
-"""Reads the notes that record whether this store was restored from a region's backup. No I/O."""
+"""The notes that record whether this store was restored from a region's backup. No I/O."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
-from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM, ordered
+from rucket.state.notes import RAW, TEXT, Note, unsigned
+from rucket.state.rows import JOINED_REGION_NAME
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
-REGION_KEY: Final = b"region"
+REJOIN_STREAM: Final = "rejoin"
 
+REJOIN_DEADLINE: Final = Note(REJOIN_STREAM, b"deadline", unsigned(8), 0)
+"""The time in milliseconds until which a restored region is expected to rejoin."""
 
-def restore_note(snapshot: Snapshot, key: bytes) -> bytes | None:
-    """Returns a note of the stream `REJOIN_STREAM`, if the note exists."""
-    return snapshot.get(Table.STREAMS, ordered(REJOIN_STREAM) + key)
+BACKED_UP_REGION: Final = Note(REJOIN_STREAM, b"region", TEXT, "")
+"""The name of the backed-up region, which is empty if the backup did not include it."""
+
+STANDALONE: Final = Note(REJOIN_STREAM, b"standalone", RAW, None)
+"""Exists if a restore found that its backup had no peers."""
+
+FIRST_PEERS: Final = Note(REJOIN_STREAM, b"empty", TEXT, "")
+"""The comma-separated first peers of a region that joined without data."""
 
 
 def is_restored_region(snapshot: Snapshot) -> bool:
     """Returns whether this store was restored from a backup with signs of replication."""
-    return restore_note(snapshot, REJOIN_DEADLINE) is not None
+    return REJOIN_DEADLINE.exists(snapshot)
 
 
 def is_recorded_restore(snapshot: Snapshot) -> bool:
     """Returns whether this store is a restored region whose changes have all been recorded."""
-    return restore_note(snapshot, REGION_KEY) is not None
+    return BACKED_UP_REGION.exists(snapshot)
 
 
 def may_have_unrecorded_changes(snapshot: Snapshot) -> bool:
@@ -35,6 +43,5 @@ def may_have_unrecorded_changes(snapshot: Snapshot) -> bool:
 
 def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
     """Returns whether a region's backup was restored, and the store is still expected to rejoin."""
-    deadline = restore_note(snapshot, REJOIN_DEADLINE)
-    is_expected = deadline is not None and now_ms < int.from_bytes(deadline)
+    is_expected = now_ms < REJOIN_DEADLINE.read(snapshot)
     return is_expected and not snapshot.get(Table.META, JOINED_REGION_NAME)

@@ -13,11 +13,12 @@ from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import Hlc, Record
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
-from rucket.state.rows import JOINED_REGION_NAME, Codec, ordered
+from rucket.state.notes import Note
+from rucket.state.rows import JOINED_REGION_NAME, Codec
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
-    from rucket.ports.index import Snapshot, Transaction
+    from rucket.ports.index import Transaction
 
 
 class ReturnedVersions(Record, frozen=True):
@@ -27,14 +28,7 @@ class ReturnedVersions(Record, frozen=True):
     merged_hlc: Hlc = 0
 
 
-_ROW_KEY: Final = ordered("comparison") + b"returned"
-_CODEC: Final = Codec(ReturnedVersions)
-
-
-def returned_versions(snapshot: Snapshot) -> ReturnedVersions:
-    """Returns the record. Both timestamps are 0 if no version has ever returned."""
-    value = snapshot.get(Table.STREAMS, _ROW_KEY)
-    return ReturnedVersions() if value is None else _CODEC.decode(value)
+RETURNED: Final = Note("comparison", b"returned", Codec(ReturnedVersions), ReturnedVersions())
 
 
 def record_if_returned(transaction: Transaction, merged: ObjectMetadata, hlc: int) -> None:
@@ -42,5 +36,5 @@ def record_if_returned(transaction: Transaction, merged: ObjectMetadata, hlc: in
     local = transaction.get(Table.META, JOINED_REGION_NAME)
     is_own = bool(local) and merged.home_region.encode() in (local, b"")
     if is_own and cluster_version(transaction) >= RETURNED_VERSIONS_VERSION:
-        version_hlc = max(written_hlc(merged), returned_versions(transaction).version_hlc)
-        transaction.put(Table.STREAMS, _ROW_KEY, _CODEC.encode(ReturnedVersions(version_hlc, hlc)))
+        version_hlc = max(written_hlc(merged), RETURNED.read(transaction).version_hlc)
+        RETURNED.store(transaction, ReturnedVersions(version_hlc, hlc))

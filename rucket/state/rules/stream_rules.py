@@ -1,6 +1,7 @@
 """Stores the state of streams, which follow the log for external consumers.
 
 A stream has a log position and any number of key-value pairs, which are called notes.
+`rucket.state.notes` gives typed access to the notes.
 
 ::
 
@@ -101,21 +102,3 @@ def stream_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
         assert next_stream is not None, "the prefix ends in zero bytes, so it has an upper bound"
         start = next_stream
     return found
-
-
-def stream_note(snapshot: Snapshot, name: str, key: bytes) -> bytes | None:
-    """Returns a stream's note for `key`, if any."""
-    return snapshot.get(Table.STREAMS, ordered(name) + key)
-
-
-def stream_notes(
-    snapshot: Snapshot, name: str, after: bytes, limit: int, prefix: bytes = b""
-) -> list[tuple[bytes, bytes]]:
-    """Returns a page of a stream's notes as (key, value) pairs, filtered by key prefix.
-
-    The page starts after the key `after`, or at the first note if `after` is empty.
-    """
-    start = ordered(name)
-    first = start + max(prefix or b"\0", after + b"\0" if after else b"")
-    rows = snapshot.scan(Table.STREAMS, first, prefix_end(start + prefix), limit)
-    return [(key[len(start) :], value) for key, value in rows]

@@ -19,7 +19,8 @@ from rucket.model.encoding.crc32c import crc32c
 from rucket.model.errors import CorruptionError
 from rucket.ports.index import Table
 from rucket.state.access.authorization_epoch import PENDING_GRANT_PREFIX
-from rucket.state.rows import JOINED_REGION_NAME, REJOIN_STREAM, ordered
+from rucket.state.regions.restore_notes import REJOIN_STREAM
+from rucket.state.rows import JOINED_REGION_NAME, ordered
 from rucket.store.backups.manifest import RowChunk
 from rucket.store.checkpoints.checkpoint_format import (
     FRAME_HEADER_SIZE_BYTES,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from rucket.ports.index import Table
 from rucket.service.geo.moves.move_links import may_complete_move
 from rucket.service.geo.progress.pending import is_pending, pending_versions
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import FULL_SYNC, STREAM_PREFIX
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,
@@ -49,7 +49,6 @@ from rucket.state.rows import (
     versions_prefix,
 )
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.rules.stream_rules import stream_note
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.versions.object_versions import find_version, name_of
 from rucket.state.versions.tombstones import conflict_winner, find_tombstone
@@ -158,7 +157,7 @@ class RegionWitness(EventWitness):
         """Looks whether everything up to a position that was noted has arrived."""
         other = command.name.removeprefix(STREAM_PREFIX)
         position = command.position
-        is_filling = stream_note(self._rows, command.name, FULL_SYNC_KEY) is not None
+        is_filling = FULL_SYNC.exists(self._rows, command.name)
         if position is None or is_filling or other not in self.peers:
             return
         untold = self._untold.get(other, [])

@@ -85,9 +85,9 @@ class RefetchJob:
         context = self._context
         with context.index.snapshot() as snapshot:
             mark = notes.requests_mark(snapshot, context.settings)
-            if self._position is None and not self._begin((notes.latest_finding(snapshot), mark)):
+            if self._position is None and not self._begin((notes.FINDING.read(snapshot), mark)):
                 return StepResult(POLL_INTERVAL_S)
-            page = notes.lost_versions(snapshot, self._position or b"", _VERSIONS_PER_STEP)
+            page = [*notes.LOST.scan(snapshot, _VERSIONS_PER_STEP, self._position or b"").values()]
         if not page:
             self._finish()
             return StepResult(0.0)
@@ -95,7 +95,7 @@ class RefetchJob:
         groups: dict[bytes, list[LostVersion]] = {}
         for lost in page:
             if self._retries_all or lost.is_untried(mark):
-                groups.setdefault(min(lost.blob_ids, default=lost.note_key), []).append(lost)
+                groups.setdefault(min(lost.blob_ids, default=lost.note_name), []).append(lost)
         updates: list[StreamNote] = []
         resolved: list[LostVersion] = []
 
@@ -106,15 +106,15 @@ class RefetchJob:
                 if not failure:
                     resolved.append(lost)
                 elif failed != lost:
-                    updates.append(notes.lost_note(failed))
+                    updates.append(notes.LOST[failed.note_name].update(failed))
 
         await for_each_concurrently(context.tasks, groups.values(), refetch, CONCURRENCY)
         # A copy or a rename may have taken over the unreadable blobs.
         blob_ids = sorted({blob_id for lost in resolved for blob_id in lost.blob_ids})
         updates += map(suspect_note, await context.index.query(filter_referenced, blob_ids))
-        updates += [notes.lost_note(lost, is_lost=False) for lost in resolved]
+        updates += [notes.LOST[lost.note_name].deletion() for lost in resolved]
         await commit_notes(context, *updates)
-        self._position = page[-1].note_key
+        self._position = page[-1].note_name
         return StepResult(0.0, len(resolved))
 
     def _begin(self, causes: tuple[bytes, int]) -> bool:

@@ -32,6 +32,7 @@ from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
+from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import ranges
 from rucket.service.geo.refetch import notes
 from rucket.service.geo.refetch.notes import Check, LostVersion, ScanState
@@ -41,7 +42,7 @@ from rucket.service.geo.refetch.stored_versions import (
     raise_if_inconclusive,
 )
 from rucket.service.s3.ingest import applied_hlc
-from rucket.service.suspect_blobs import commit_notes, suspect_blobs, suspect_note
+from rucket.service.suspect_blobs import SUSPECTS, commit_notes, suspect_blobs
 from rucket.state.changes import VersionChange
 from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, cluster_nodes, filter_referenced
@@ -111,7 +112,8 @@ def _users_of(rows: Sequence[_Row], blob_ids: Collection[bytes]) -> list[LostVer
 
 
 def _finding_notes(context: ServiceContext, found: Sequence[LostVersion]) -> list[StreamNote]:
-    return [*map(notes.lost_note, found), notes.finding_note(context)] if found else []
+    updates = [notes.LOST[lost.note_name].update(lost) for lost in found]
+    return [*updates, notes.FINDING.update(new_commit_id(context))] if found else []
 
 
 def _total_bytes(snapshot: Snapshot) -> int:
@@ -165,7 +167,7 @@ class SuspectSearch:
         rows, position = await context.index.query(_read_rows, self._position)
         found = _users_of(rows, self._wanted)
         await commit_notes(context, *_finding_notes(context, found))
-        self._located.update((each, lost.note_key) for lost in found for each in lost.blob_ids)
+        self._located.update((each, lost.note_name) for lost in found for each in lost.blob_ids)
         while len(self._located) > _LOCATED_MAX:
             self._located.popitem(last=False)
         self._unused -= {each.blob_id for row in rows for each in row.content.extents}
@@ -182,12 +184,12 @@ class SuspectSearch:
         context = self._context
         with context.index.snapshot() as snapshot:
             suspects = suspect_blobs(snapshot, SUSPECTS_PER_SEARCH_MAX)
-            is_checking = notes.scan_state(snapshot, Check.PRESENCE).position is not None
+            is_checking = notes.SCANS[Check.PRESENCE].read(snapshot).position is not None
             # Every failed read reports its blobs again, which must not repeat the search.
             new = [
                 each
                 for each in suspects
-                if each not in self._located or not notes.is_recorded(snapshot, self._located[each])
+                if each not in self._located or not notes.LOST[self._located[each]].exists(snapshot)
             ]
         if not suspects:
             return False
@@ -199,7 +201,7 @@ class SuspectSearch:
         if len(self._wanted) >= SUSPECTS_PER_SEARCH_MAX // 2 and not is_checking:
             # Reports may have been dropped, and one check is cheaper than many searches.
             request = CheckRequest(applied_hlc(context))
-            note = notes.request_note(Check.PRESENCE, notes.MANY_SUSPECTS, request)
+            note = notes.REQUESTS[Check.PRESENCE][notes.MANY_SUSPECTS].update(request)
             await commit_notes(context, note)
         if self._wanted:
             self._position, self._unused, self._search_count = _FIRST_RANGE, set(self._wanted), 0
@@ -215,7 +217,7 @@ class SuspectSearch:
         return True
 
     async def _dismiss(self, blob_ids: Collection[bytes]) -> None:
-        dismissed = [suspect_note(each, is_suspect=False) for each in sorted(blob_ids)]
+        dismissed = [SUSPECTS[each].deletion() for each in sorted(blob_ids)]
         await commit_notes(self._context, *dismissed)
 
 
@@ -247,7 +249,7 @@ class _RequestedCheck(ABC):
     async def step(self) -> StepResult:
         """Starts a scan if one was requested, or checks the next page of versions."""
         context = self._context
-        state = self._state or context.index.read(lambda rows: notes.scan_state(rows, self.check))
+        state = self._state or context.index.read(notes.SCANS[self.check].read)
         self._state = None  # After an error, the scan resumes at the saved position.
         if (state.position is None or self.restarts) and (new := self._new_requests(state)):
             rates = [each.bytes_per_s_max for each in new if each.bytes_per_s_max]
@@ -288,7 +290,7 @@ class _RequestedCheck(ABC):
         return self._context.clock.monotonic_s() - self._saved_at_s >= _SAVE_INTERVAL_S
 
     async def _save(self, state: ScanState, *other_notes: StreamNote) -> None:
-        await commit_notes(self._context, notes.scan_note(self.check, state), *other_notes)
+        await commit_notes(self._context, notes.SCANS[self.check].update(state), *other_notes)
         self._saved_at_s = self._context.clock.monotonic_s()
 
 

@@ -56,9 +56,9 @@ class LossWatch:
                 return
             for region in (settings.region, *settings.other_regions):
                 self._observer.has_lost(region, view_data(snapshot, settings, region).lost)
-            known = notes.local_request(snapshot, notes.Check.PRESENCE, notes.DEVICES)
+            known = notes.REQUESTS[notes.Check.PRESENCE][notes.DEVICES].read(snapshot)
         request = CheckRequest(1 + zlib.crc32(self._describe_devices().encode()))
         if request != known:
-            note = notes.request_note(notes.Check.PRESENCE, notes.DEVICES, request)
+            note = notes.REQUESTS[notes.Check.PRESENCE][notes.DEVICES].update(request)
             await commit_notes(context, note)
         await context.singleton(SuspectQueue).flush()

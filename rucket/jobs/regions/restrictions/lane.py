@@ -31,15 +31,17 @@ from rucket.service.geo.permissions.grant_order import (
     forget_removed_regions,
     grants_waiting_for,
 )
-from rucket.service.geo.progress.lane_progress import PROGRESS_KEY, LaneProgress
+from rucket.service.geo.progress.stream_notes import (
+    LANE_PROGRESS,
+    LaneProgress,
+)
 from rucket.state.access.authorization_epoch import authorization_epoch
 from rucket.state.changes import BucketChange, EntityChange, VersionChange
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import StreamNote
 from rucket.state.entity_kinds import KINDS
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -172,9 +174,9 @@ class RestrictionLane:
         position = stream_position(snapshot, ports.stream)
         if position is None or not joined_region_name(snapshot):
             return None
-        note = stream_note(snapshot, ports.stream, PROGRESS_KEY)
+        note = LANE_PROGRESS.encoded(snapshot, ports.stream)
         progress = LaneProgress(position, position.hlc)
-        self._saved = LaneProgress.decode(note) if note else progress
+        self._saved = LANE_PROGRESS.codec.decode(note) if note else progress
         self._peer_grants = self._saved.peer_grants
         return Outbox(ports.index, ports.log, self._saved)
 
@@ -292,7 +294,7 @@ class RestrictionLane:
         return has_sent or self._peer_grants != self._saved.peer_grants
 
     async def _store(self, progress: LaneProgress) -> None:
-        await self._ports.commit_notes(StreamNote(PROGRESS_KEY, msgspec.msgpack.encode(progress)))
+        await self._ports.commit_notes(LANE_PROGRESS.update(progress))
         self._saved = progress
 
 

@@ -9,7 +9,7 @@ from rucket.jobs.regions.changes import read_changes
 from rucket.jobs.regions.restrictions.rescans import changed_settings, changed_versions
 from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.model.records import StreamPosition
-from rucket.service.geo.progress.lane_progress import LaneProgress
+from rucket.service.geo.progress.stream_notes import LaneProgress
 from rucket.state.changes import BucketChange, RemovalChange, VersionChange
 from rucket.state.rows import applied_position
 

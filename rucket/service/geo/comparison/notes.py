@@ -1,15 +1,5 @@
 """The durable state of comparisons, stored as notes of a stream that has no log position.
 
-::
-
-    STREAMS   ordered("comparison"), "trigger"       Trigger
-                                     "loss"          when a region was last removed or lost data
-                                     "baseline"      the horizon that earlier releases left
-                                     "purged"        the newest tombstone purged since then
-                                     "members"       the regions to which "purged" applies
-                                     "peer/" name    PairState
-                                     "returned"      see `rucket.state.regions.returned_versions`
-
 Only the tombstones of versions are purged. The records of deleted buckets, users, access keys and
 entities are kept forever. A purged tombstone can only have covered data from a region that
 belonged to the deployment at the time, so the horizon also lists those regions. The old data of a
@@ -24,12 +14,11 @@ from rucket.model.feature_versions import ADMISSION_VERSION, RECORDED_PURGES_VER
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.messages.comparison_messages import Horizon, PassReport, Trigger
 from rucket.model.records import Hlc, Record
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import new_commit_id, store_notes
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.regions.returned_versions import returned_versions
+from rucket.state.notes import Note
+from rucket.state.regions.returned_versions import RETURNED
 from rucket.state.rows import Codec, next_bucket_id
-from rucket.state.rules.stream_rules import stream_note, stream_notes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -37,6 +26,7 @@ if TYPE_CHECKING:
     from rucket.model.messages.comparison_messages import Resolution
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext, ServiceSettings
+    from rucket.state.commands import StreamNote
 
 STREAM: Final = "comparison"
 
@@ -47,14 +37,7 @@ Older changes may still be in transit when the last region learns of a deletion.
 those changes to arrive.
 """
 
-_TRIGGER_KEY: Final = b"trigger"
-_LOSS_KEY: Final = b"loss"
-_PEER_PREFIX: Final = b"peer/"
 _PEERS_MAX: Final = 1000
-_BASELINE_KEY: Final = b"baseline"
-_PURGED_KEY: Final = b"purged"
-_MEMBERS_KEY: Final = b"members"
-_NAMES: Final = Codec(tuple[str, ...])
 
 _UNRECORDED_PURGE_AGE_MS: Final = 24 * 60 * 60 * 1000
 """The age at which earlier releases purge a tombstone, without recording that they did."""
@@ -121,48 +104,35 @@ class PairState(Record, frozen=True):
         return [each for each in (self.outbound, self.inbound) if each is not None]
 
 
-_PAIR: Final = Codec(PairState)
-_TRIGGER: Final = Codec(Trigger)
-_TIMESTAMP: Final = Codec(int)
+PAIRS: Final = Note(STREAM, b"peer/", Codec(PairState), PairState())
+"""The state of the comparison with each peer, by region name."""
+
+TRIGGER: Final = Note(STREAM, b"trigger", Codec(Trigger), Trigger())
+"""This region's latest request for a comparison."""
+
+LOSS: Final = Note(STREAM, b"loss", Codec(int), None)
+"""When a region was last removed or lost data. All passes that began earlier are outdated."""
+
+PURGED: Final = Note(STREAM, b"purged", Codec(int), 0)
+"""The timestamp of the newest tombstone that is known to have been purged."""
+
+_MEMBERS: Final = Note(STREAM, b"members", Codec(tuple[str, ...]), None)
+_BASELINE: Final = Note(STREAM, b"baseline", Codec(int), None)
 
 
 async def commit_notes(context: ServiceContext, *notes: StreamNote) -> int:
     """Stores notes atomically, and returns the timestamp of the commit."""
-    command = NoteStream(new_commit_id(context), STREAM, None, notes)
-    return committed(await context.commits.commit(command)).hlc
-
-
-def pair_state(snapshot: Snapshot, region: str) -> PairState:
-    """Returns the state of the comparison with a region."""
-    note = stream_note(snapshot, STREAM, _PEER_PREFIX + region.encode())
-    return PairState() if note is None else _PAIR.decode(note)
+    return await store_notes(context, STREAM, *notes)
 
 
 def pair_states(snapshot: Snapshot) -> dict[str, PairState]:
     """Returns the stored states by region, including regions that are no longer configured."""
-    notes = stream_notes(snapshot, STREAM, b"", _PEERS_MAX, _PEER_PREFIX)
-    return {key.removeprefix(_PEER_PREFIX).decode(): _PAIR.decode(note) for key, note in notes}
-
-
-def pair_note(region: str, state: PairState) -> StreamNote:
-    """Builds the note that `pair_state` reads."""
-    return StreamNote(_PEER_PREFIX + region.encode(), _PAIR.encode(state))
-
-
-def latest_trigger(snapshot: Snapshot) -> Trigger:
-    """Returns this region's latest request for a comparison."""
-    note = stream_note(snapshot, STREAM, _TRIGGER_KEY)
-    return Trigger() if note is None else _TRIGGER.decode(note)
+    return {name.decode(): state for name, state in PAIRS.scan(snapshot, _PEERS_MAX).items()}
 
 
 def trigger_note(context: ServiceContext, resolution: Resolution | None = None) -> StreamNote:
     """Builds a note that starts a comparison with every peer, in both directions."""
-    return StreamNote(_TRIGGER_KEY, _TRIGGER.encode(Trigger(new_commit_id(context), resolution)))
-
-
-def loss_note(hlc: int) -> StreamNote:
-    """Builds the note that outdates all passes that began before `hlc`."""
-    return StreamNote(_LOSS_KEY, _TIMESTAMP.encode(hlc))
+    return TRIGGER.update(Trigger(new_commit_id(context), resolution))
 
 
 def is_outdated(
@@ -170,7 +140,7 @@ def is_outdated(
 ) -> bool:
     """Returns whether a region has been removed or has lost data since a local timestamp."""
     is_removal_new = not set(state.regions) <= set(other_regions)
-    return is_removal_new or began_hlc < (_timestamp(snapshot, _LOSS_KEY) or 0)
+    return is_removal_new or began_hlc < (LOSS.read(snapshot) or 0)
 
 
 def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[str]:
@@ -180,7 +150,7 @@ def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[st
     """
     awaited = []
     for name in other_regions:
-        state = pair_state(snapshot, name)
+        state = PAIRS[name].read(snapshot)
         began_hlc = 0 if state.inbound is None else state.inbound.receiver_hlc
         if state.peer_incarnation and is_outdated(snapshot, state, began_hlc, other_regions):
             awaited.append(name)
@@ -191,10 +161,10 @@ def awaits_comparison(snapshot: Snapshot, other_regions: Sequence[str], version_
     """Returns whether a local version may have returned from one peer while another lacks it."""
     if len(other_regions) == 1:
         return False
-    returned = returned_versions(snapshot)
+    returned = RETURNED.read(snapshot)
     return version_hlc <= returned.version_hlc and any(
         report is None or report.sender_hlc < returned.merged_hlc or not report.is_clean
-        for report in (pair_state(snapshot, name).outbound for name in other_regions)
+        for report in (PAIRS[name].read(snapshot).outbound for name in other_regions)
     )
 
 
@@ -203,7 +173,7 @@ def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
 
     An undecided version does not matter here, because it is already behind the purge horizon.
     """
-    states = [pair_state(snapshot, name) for name in other_regions]
+    states = [PAIRS[name].read(snapshot) for name in other_regions]
     for state in states:
         has_failed = any(report.unrepaired_count for report in state.reports)
         if has_failed or is_outdated(snapshot, state, state.compared_hlc, other_regions):
@@ -211,23 +181,17 @@ def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     return min((state.compared_hlc for state in states), default=0)
 
 
-def purged_hlc(snapshot: Snapshot) -> int:
-    """Returns the timestamp of the newest tombstone that is known to have been purged, or 0."""
-    return _timestamp(snapshot, _PURGED_KEY) or 0
-
-
 def recorded_horizon(snapshot: Snapshot, settings: ServiceSettings) -> Horizon:
     """Returns the horizon of the purges that are known to have happened."""
-    if not (hlc := purged_hlc(snapshot)):
+    if not (hlc := PURGED.read(snapshot)):
         return Horizon()
-    note = stream_note(snapshot, STREAM, _MEMBERS_KEY)
-    members = _inferred_members(snapshot, settings) if note is None else _NAMES.decode(note)
-    return Horizon(hlc, members)
+    members = _MEMBERS.read(snapshot)
+    return Horizon(hlc, _inferred_members(snapshot, settings) if members is None else members)
 
 
 def baseline_hlc(snapshot: Snapshot, now_ms: int) -> int:
     """Returns the timestamp up to which an earlier release may have purged tombstones."""
-    if (baseline := _timestamp(snapshot, _BASELINE_KEY)) is not None:
+    if (baseline := _BASELINE.read(snapshot)) is not None:
         return baseline
     if next_bucket_id(snapshot) == 1:
         return 0  # The region has never had a bucket.
@@ -239,17 +203,17 @@ def purge_horizon(snapshot: Snapshot, now_ms: int) -> int:
 
     If a newer version is absent and has no tombstone, this region has never deleted that version.
     """
-    return max(baseline_hlc(snapshot, now_ms), purged_hlc(snapshot))
+    return max(baseline_hlc(snapshot, now_ms), PURGED.read(snapshot))
 
 
 async def record_baseline(context: ServiceContext) -> None:
     """Records what earlier releases left unrecorded, once they can no longer run in this region."""
     notes = []
     with context.index.snapshot() as snapshot:
-        is_recorded = _timestamp(snapshot, _BASELINE_KEY) is not None
+        is_recorded = _BASELINE.read(snapshot) is not None
         if not is_recorded and cluster_version(snapshot) >= RECORDED_PURGES_VERSION:
             baseline = baseline_hlc(snapshot, context.clock.wall_ms())
-            notes.append(StreamNote(_BASELINE_KEY, _TIMESTAMP.encode(baseline)))
+            notes.append(_BASELINE.update(baseline))
     if notes:
         await commit_notes(context, *notes)
     await extend_horizon(context, Horizon())
@@ -277,12 +241,12 @@ async def _store(context: ServiceContext, added: Horizon) -> None:
     with context.index.snapshot() as snapshot:
         known = recorded_horizon(snapshot, context.settings)
         if added.hlc > known.hlc:
-            notes.append(StreamNote(_PURGED_KEY, _TIMESTAMP.encode(added.hlc)))
+            notes.append(PURGED.update(added.hlc))
         members = tuple(sorted({*known.regions, *added.regions}))
         if members and cluster_version(snapshot) >= ADMISSION_VERSION:
-            encoded = _NAMES.encode(members)
-            if encoded != stream_note(snapshot, STREAM, _MEMBERS_KEY):
-                notes.append(StreamNote(_MEMBERS_KEY, encoded))
+            note = _MEMBERS.update(members)
+            if note.value != _MEMBERS.encoded(snapshot):
+                notes.append(note)
     if notes:
         await commit_notes(context, *notes)
 
@@ -293,7 +257,7 @@ def _inferred_members(snapshot: Snapshot, settings: ServiceSettings) -> tuple[st
     A purge follows a finished pass from every member. That pass is forgotten if the member loses
     data or is removed.
     """
-    has_loss = _timestamp(snapshot, _LOSS_KEY) is not None
+    has_loss = LOSS.read(snapshot) is not None
     peers = (
         name
         for name, state in pair_states(snapshot).items()
@@ -302,8 +266,3 @@ def _inferred_members(snapshot: Snapshot, settings: ServiceSettings) -> tuple[st
         or name not in settings.other_regions
     )
     return settings.region, *peers
-
-
-def _timestamp(snapshot: Snapshot, key: bytes) -> int | None:
-    note = stream_note(snapshot, STREAM, key)
-    return None if note is None else _TIMESTAMP.decode(note)

@@ -10,7 +10,7 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.model.hlc import physical_ms_of
 from rucket.model.messages.comparison_messages import Resolution
-from rucket.service.geo.comparison.notes import commit_notes, is_outdated, pair_state, trigger_note
+from rucket.service.geo.comparison.notes import PAIRS, commit_notes, is_outdated, trigger_note
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.refetch.status import RegionData, request_checks, view_data
 from rucket.service.suspect_blobs import supports_refetch
@@ -192,7 +192,7 @@ def _view_rows(
     snapshot: Snapshot, settings: ServiceSettings, name: str, since_hlc: int
 ) -> PeerComparison:
     """Returns the last comparison of the rows, ignoring passes that began before `since_hlc`."""
-    state = pair_state(snapshot, name)
+    state = PAIRS[name].read(snapshot)
     obstacle = state.obstacle if state.obstacle and state.obstacle.hlc >= since_hlc else None
     failure = unavailability(snapshot, settings.region)
     if obstacle is not None and obstacle.is_failure:

@@ -17,7 +17,7 @@ from rucket.model.messages.comparison_messages import (
 )
 from rucket.model.messages.refetch_messages import DataRead
 from rucket.ports.jobs import JobName
-from rucket.service.geo.comparison.notes import latest_trigger, pair_state, recorded_horizon
+from rucket.service.geo.comparison.notes import PAIRS, TRIGGER, recorded_horizon
 from rucket.service.geo.comparison.ranges import ROWS_PER_RANGE, read_page
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.refetch.serving import serve_data
@@ -64,7 +64,7 @@ def unavailability(snapshot: Snapshot, region: str) -> str:
 
 
 def _reply(context: ServiceContext, request: CompareRequest, snapshot: Snapshot) -> CompareReply:
-    state, sealing_key = pair_state(snapshot, request.region), context.settings.sealing_key
+    state, sealing_key = PAIRS[request.region].read(snapshot), context.settings.sealing_key
     if reason := unavailability(snapshot, context.settings.region):
         raise RegionRejectedError(reason)
     if not state.incarnation:
@@ -74,7 +74,7 @@ def _reply(context: ServiceContext, request: CompareRequest, snapshot: Snapshot)
         case StatusQuery():
             report_hlc = 0 if state.outbound is None else state.outbound.sender_hlc
             report = None if report_hlc == query.known_hlc else state.outbound
-            trigger = latest_trigger(snapshot)
+            trigger = TRIGGER.read(snapshot)
             horizon = recorded_horizon(snapshot, context.settings)
             data = data_status(snapshot, context.settings, request.region)
             if data is not None and data.lost_count and not query.reads_data_status:

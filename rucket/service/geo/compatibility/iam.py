@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.feature_versions import IAM_VERSION
-from rucket.service.region_support import LACKS_IAM_KEY
+from rucket.service.region_support import LACKS_IAM
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
-from rucket.state.commands import StreamNote
 from rucket.state.iam.indexing import supports_iam_records
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
+    from rucket.state.commands import StreamNote
 
 
 def iam_support_note(snapshot: Snapshot, stream: str, peer_version: int) -> StreamNote | None:
@@ -20,6 +19,6 @@ def iam_support_note(snapshot: Snapshot, stream: str, peer_version: int) -> Stre
     # A new cluster has the oldest version only for the moments before it raises the version.
     is_behind = OLDEST_CLUSTER_VERSION < peer_version < IAM_VERSION
     is_behind = is_behind and supports_iam_records(snapshot)
-    if is_behind == (stream_note(snapshot, stream, LACKS_IAM_KEY) is not None):
+    if is_behind == LACKS_IAM.exists(snapshot, stream):
         return None
-    return StreamNote(LACKS_IAM_KEY, b"1" if is_behind else None)
+    return LACKS_IAM.update(b"1") if is_behind else LACKS_IAM.deletion()

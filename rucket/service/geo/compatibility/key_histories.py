@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.feature_versions import HOLDS_VERSION
-from rucket.service.geo.comparison.notes import pair_state
+from rucket.service.geo.comparison.notes import PAIRS
 from rucket.state.regions.entities import supports_entities
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def may_have_unseen_version(
     if peer.cluster_version >= HOLDS_VERSION:
         return False
     with context.index.snapshot() as snapshot:
-        state, can_compare = pair_state(snapshot, peer.region), supports_entities(snapshot)
+        state, can_compare = PAIRS[peer.region].read(snapshot), supports_entities(snapshot)
     if (report := state.inbound) is None:
         # A peer starts a pass after its full sync, unless its release cannot compare regions.
         return can_compare and (state.obstacle is None or not state.obstacle.is_unsupported)

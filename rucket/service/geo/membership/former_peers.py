@@ -9,12 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note, pair_states
+from rucket.service.commits import store_notes
+from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes, pair_states
 from rucket.service.geo.permissions.grant_order import forget_removed_regions
-from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.regions.restore_notes import may_rejoin
-from rucket.state.rows import REJOIN_DEADLINE, REJOIN_STREAM
+from rucket.state.regions.restore_notes import REJOIN_DEADLINE, REJOIN_STREAM, may_rejoin
 
 if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
@@ -36,9 +34,7 @@ async def record_removal_of_peers(context: ServiceContext) -> None:
     if context.settings.other_regions or context.settings.region_rank is None:
         return
     states = context.index.read(pair_states)
-    if notes := [pair_note(name, PairState()) for name in states if states[name].reports]:
+    if notes := [PAIRS[name].update(PairState()) for name in states if states[name].reports]:
         await commit_notes(context, *notes)
     if context.index.read(lambda snapshot: may_rejoin(snapshot, context.clock.wall_ms())):
-        note = StreamNote(REJOIN_DEADLINE, bytes(8))
-        command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, (note,))
-        committed(await context.commits.commit(command))
+        await store_notes(context, REJOIN_STREAM, REJOIN_DEADLINE.update(0))

@@ -2,14 +2,7 @@
 
 Such a store either has joined before, or was restored from the backup of a region. Its changes
 need replication timestamps and tombstones, or the other regions would undo them. A change that
-cannot be merged at all is refused.
-
-::
-
-    STREAMS   ordered("rejoin"), "deadline"     until when a restored region is expected to rejoin
-                                 "region"       the name of the backed-up region, if it is known
-                                 "standalone"   a restore found that its backup had no peers
-                                 "empty"        the first peers of a region that joined without data
+cannot be merged at all is refused. `rucket.state.regions.restore_notes` declares the stored notes.
 """
 
 from __future__ import annotations
@@ -23,18 +16,21 @@ from rucket.model.errors import InvalidRequest
 from rucket.model.feature_versions import ADMISSION_VERSION, EXPIRATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.ports.index import Table
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import store_notes
 from rucket.service.geo.membership.former_peers import unconfigured_peers
 from rucket.state.access.authorization_epoch import AUTHORIZATION_EPOCH
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import DeleteObject, NoteStream, StreamNote
+from rucket.state.commands import DeleteObject
 from rucket.state.regions.restore_notes import (
-    REGION_KEY,
+    BACKED_UP_REGION,
+    FIRST_PEERS,
+    REJOIN_DEADLINE,
+    REJOIN_STREAM,
+    STANDALONE,
     is_restored_region,
     may_rejoin,
-    restore_note,
 )
-from rucket.state.rows import JOINED_REGION_NAME, REJOIN_DEADLINE, REJOIN_STREAM, next_bucket_id
+from rucket.state.rows import JOINED_REGION_NAME, next_bucket_id
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
@@ -45,8 +41,6 @@ if TYPE_CHECKING:
 JOINED_AS: Final = "restoring"
 """The region name of a store while a backup is being restored into it."""
 
-_EMPTY_KEY: Final = b"empty"
-_STANDALONE_KEY: Final = b"standalone"
 _REJOIN_MS: Final = 24 * 60 * 60 * 1000
 """How long a restored store is expected to rejoin, if it may never have had peers."""
 
@@ -80,17 +74,12 @@ def former_name(snapshot: Snapshot, region: str) -> str | None:
     """
     if (joined := stored_region_name(snapshot)) not in ("", region):
         return joined
-    return (
-        (restore_note(snapshot, REGION_KEY) or b"").decode()
-        if is_restored_region(snapshot)
-        else None
-    )
+    return BACKED_UP_REGION.read(snapshot) if is_restored_region(snapshot) else None
 
 
 def first_peers(snapshot: Snapshot) -> str | None:
     """Returns the comma-separated regions that backfilled this region, if it started empty."""
-    note = restore_note(snapshot, _EMPTY_KEY)
-    return note.decode() if note else None
+    return FIRST_PEERS.read(snapshot) or None
 
 
 async def record_empty_start(context: ServiceContext) -> None:
@@ -107,10 +96,7 @@ async def record_empty_start(context: ServiceContext) -> None:
         is_due = is_empty and cluster_version(snapshot) >= ADMISSION_VERSION
         if not is_due or first_peers(snapshot) or not peers:
             return
-    notes = (StreamNote(_EMPTY_KEY, peers.encode()),)
-    committed(
-        await context.commits.commit(NoteStream(new_commit_id(context), REJOIN_STREAM, None, notes))
-    )
+    await store_notes(context, REJOIN_STREAM, FIRST_PEERS.update(peers))
 
 
 async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
@@ -119,13 +105,11 @@ async def record_origin(context: ServiceContext, backup: IndexReader) -> None:
     version, notes = context.index.read(cluster_version), []
     if name is not None and version >= EXPIRATIONS_VERSION:
         deadline_ms = _NO_DEADLINE_MS if name else context.clock.wall_ms() + _REJOIN_MS
-        notes.append(StreamNote(REJOIN_DEADLINE, deadline_ms.to_bytes(8)))
+        notes.append(REJOIN_DEADLINE.update(deadline_ms))
     if version >= ADMISSION_VERSION:
-        key = _STANDALONE_KEY if name is None else REGION_KEY
-        notes.append(StreamNote(key, (name or "").encode()))
+        notes.append(STANDALONE.update(b"") if name is None else BACKED_UP_REGION.update(name))
     if notes:
-        command = NoteStream(new_commit_id(context), REJOIN_STREAM, None, tuple(notes))
-        committed(await context.commits.commit(command))
+        await store_notes(context, REJOIN_STREAM, *notes)
 
 
 def refuse_until_rejoined(context: ServiceContext, subject: str) -> None:
@@ -200,9 +184,9 @@ def _backed_up_region(backup: Snapshot) -> str | None:
     Backups from earlier releases do not include the name. The result is then empty if the backup
     has rows that only replication or an earlier restore can have written.
     """
-    if name := stored_region_name(backup) or (restore_note(backup, REGION_KEY) or b"").decode():
+    if name := stored_region_name(backup) or BACKED_UP_REGION.read(backup):
         return name
-    if restore_note(backup, _STANDALONE_KEY) is not None:
+    if STANDALONE.exists(backup):
         return None
     tables = Table.REGISTERS, Table.TOMBSTONES
     return "" if any(backup.scan(table, b"", None, 1) for table in tables) else None

@@ -15,31 +15,32 @@ from rucket.model.feature_versions import RESTRICTIONS_VERSION
 from rucket.model.grant_order import DeliveryProgress, GrantOrder, PendingChanges
 from rucket.model.hlc import physical_ms_of
 from rucket.model.jobs.holds import HOLDS_PER_JOB_MAX, Hold, HoldReason, Holds
-from rucket.service.commits import committed, new_commit_id
-from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.commits import store_notes
 from rucket.service.geo.progress.pending import pending_versions
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+    STREAM_PREFIX,
+)
 from rucket.state.cluster_version import cluster_version
-from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.grants.pending_grants import (
     PROGRESS,
-    PROGRESS_STREAM,
-    RELAY_STREAM,
-    RELAYED_GRANT,
+    RELAYS,
     RelayedGrant,
     pending_grants,
-    relay_key,
+    relay,
     relayed_grants,
     reported_progress,
 )
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 
 if TYPE_CHECKING:
     from rucket.model.messages.region_messages import Batch
     from rucket.model.records import BucketState, StreamPosition
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
+    from rucket.service.geo.progress.full_sync import FullSync
+    from rucket.state.commands import StreamNote
 
 _PENDING_MAX: Final = 1000
 _PREREQUISITES_KEPT_MAX: Final = 200
@@ -59,8 +60,7 @@ def catching_up_sync(snapshot: Snapshot, stream: str) -> FullSync | None:
     The first backfill does not count. The peer has no outdated objects, and later changes follow
     the log.
     """
-    note = stream_note(snapshot, stream, FULL_SYNC_KEY)
-    sync = None if note is None else FullSync.decode(note)
+    sync = FULL_SYNC.read(snapshot, stream)
     return sync if sync is not None and sync.since_hlc < max(sync.told_from_hlc, 1) else None
 
 
@@ -136,7 +136,7 @@ async def record_progress(context: ServiceContext, region: str, order: GrantOrde
         claimed=order.progress.claimed or (stored and stored.claimed),
     )
     if progress != stored:
-        await _commit(context, StreamNote(region.encode(), PROGRESS.encode(progress)))
+        await store_notes(context, PROGRESS.stream, PROGRESS[region].update(progress))
     return is_reliable
 
 
@@ -147,7 +147,7 @@ async def _record_loss(
     remaining = DeliveryProgress(stored.hlc, stored.unfinished)
     final = msgspec.structs.replace(stored, is_final=True, resumed_hlc=resumed_hlc)
     for each in (final, remaining):
-        await _commit(context, StreamNote(region.encode(), PROGRESS.encode(each)))
+        await store_notes(context, PROGRESS.stream, PROGRESS[region].update(each))
     return remaining
 
 
@@ -169,7 +169,7 @@ async def record_relayed_grants(context: ServiceContext, batch: Batch) -> None:
     )
     listed |= dict.fromkeys(pending.lost, RelayedGrant(pending.read_hlc, is_lost=True))
     notes = [
-        StreamNote(relay_key(hlc, batch.region), RELAYED_GRANT.encode(each))
+        relay(hlc, batch.region).update(each)
         for hlc, each in listed.items()
         if hlc not in stored
         or each.is_lost > stored[hlc].is_lost
@@ -177,11 +177,11 @@ async def record_relayed_grants(context: ServiceContext, batch: Batch) -> None:
     ]
     # Only the lane's batches arrive in order, so no other batch ends a relayed grant.
     notes += [
-        StreamNote(relay_key(hlc, batch.region), None)
+        relay(hlc, batch.region).deletion()
         for hlc, each in stored.items()
         if hlc not in listed and pending.covers(hlc) and each.read_hlc < lane_hlc
     ]
-    await _commit(context, *notes, stream=RELAY_STREAM)
+    await _store_relays(context, notes)
 
 
 def lost_grant_holds(snapshot: Snapshot) -> list[Hold]:
@@ -224,23 +224,17 @@ async def forget_removed_regions(context: ServiceContext) -> None:
     if not settings.other_regions and settings.region_rank is None:
         return  # The `[geo]` settings are missing, and replication may resume.
     notes = [
-        StreamNote(
-            relay_key(hlc, name), RELAYED_GRANT.encode(RelayedGrant(each.read_hlc, is_lost=True))
-        )
+        relay(hlc, name).update(RelayedGrant(each.read_hlc, is_lost=True))
         for (hlc, name), each in context.index.read(relayed_grants).items()
         if name not in settings.other_regions and not each.is_lost
     ]
-    await _commit(context, *notes, stream=RELAY_STREAM)
+    await _store_relays(context, notes)
     for name, progress in context.index.read(reported_progress).items():
         if name not in settings.other_regions:
             await _record_loss(context, name, progress)
-            await _commit(context, StreamNote(name.encode(), None))
+            await store_notes(context, PROGRESS.stream, PROGRESS[name].deletion())
 
 
-async def _commit(
-    context: ServiceContext, *notes: StreamNote, stream: str = PROGRESS_STREAM
-) -> None:
+async def _store_relays(context: ServiceContext, notes: list[StreamNote]) -> None:
     for start in range(0, len(notes), _NOTES_PER_COMMAND):
-        part = notes[start : start + _NOTES_PER_COMMAND]
-        command = NoteStream(new_commit_id(context), stream, None, part)
-        committed(await context.commits.commit(command))
+        await store_notes(context, RELAYS.stream, *notes[start : start + _NOTES_PER_COMMAND])

@@ -13,13 +13,15 @@ from rucket.model.identifiers.imported_ids import written_hlc
 from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.status import COMPLETED, PENDING, awaits_tag_replication
 from rucket.service.geo.comparison.notes import awaits_comparison
-from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.pending import is_pending
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+    STREAM_PREFIX,
+)
 from rucket.service.geo.progress.watermarks import replicated_to_targets
 from rucket.state.regions.causality import newest_timestamp
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_position
 from rucket.state.versions.object_versions import name_of
 
 if TYPE_CHECKING:
@@ -68,7 +70,5 @@ def has_passed(
         return False
     if is_pending(snapshot, stream, bucket.bucket_id, key, name_of(metadata)):
         return False
-    full_sync = stream_note(snapshot, stream, FULL_SYNC_KEY)
-    return full_sync is None or FullSync.decode(full_sync).has_passed(
-        bucket.name, key, written_hlc(metadata)
-    )
+    full_sync = FULL_SYNC.read(snapshot, stream)
+    return full_sync is None or full_sync.has_passed(bucket.name, key, written_hlc(metadata))

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import CorruptionError
-from rucket.model.records import UNDECODABLE, Record
+from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.state.changes import (
     AccessKeyChange,
@@ -103,22 +102,6 @@ class FullSync(Record, frozen=True):
     def entities_only(cls, since_hlc: int) -> FullSync:
         """Returns a sync that sends only entities, for a region that already has all other data."""
         return cls(_Stage.ONLY_ENTITIES, since_hlc=since_hlc)
-
-    def encode(self) -> bytes:
-        """Encodes the progress for a stream note."""
-        return msgspec.msgpack.encode(self)
-
-    @classmethod
-    def decode(cls, encoded: bytes) -> FullSync:
-        """Decodes the progress from a stream note.
-
-        Raises:
-            CorruptionError: The note is invalid.
-        """
-        try:
-            return msgspec.msgpack.decode(encoded, type=cls)
-        except UNDECODABLE as error:
-            raise CorruptionError("the progress of a region's full sync", str(error)) from error
 
     def next(self, index: IndexReader) -> tuple[list[Change], FullSync | None]:
         """Returns the next batch of changes and the position from which to continue.

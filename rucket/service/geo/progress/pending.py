@@ -15,18 +15,18 @@ import msgspec
 
 from rucket.model.errors import CorruptionError
 from rucket.model.records import UNDECODABLE, Record, VersionName
+from rucket.service.geo.progress.stream_notes import STREAMS
 from rucket.state.changes import RemovalChange, VersionChange
-from rucket.state.commands import StreamNote
+from rucket.state.notes import Note, packed
 from rucket.state.rows import ordered
-from rucket.state.rules.stream_rules import stream_note, stream_notes
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
+    from rucket.state.commands import StreamNote
 
 
 COUNTED_MAX: Final = 10_000
 
-_PREFIX: Final = b"pending/"
 _REASON_LENGTH_MAX: Final = 400
 
 
@@ -60,12 +60,15 @@ class PendingVersion(Record, frozen=True):
     def note(self) -> StreamNote:
         """The note that makes a stream send the change until the other region confirms it."""
         stored = msgspec.structs.replace(self, reason=self.reason[:_REASON_LENGTH_MAX])
-        return StreamNote(self.note_key, msgspec.msgpack.encode(stored))
+        return PENDING[self.note_name].update(stored)
 
     @property
-    def note_key(self) -> bytes:
-        """The key of the version's stream note."""
-        return _note_key(self.bucket_id, self.key, self.version)
+    def note_name(self) -> bytes:
+        """The name of the version's `PENDING` note."""
+        return _note_name(self.bucket_id, self.key, self.version)
+
+
+PENDING: Final = Note(STREAMS, b"pending/", packed(msgspec.msgpack.Decoder(PendingVersion)), None)
 
 
 class PendingBacklog(NamedTuple):
@@ -92,20 +95,19 @@ def is_pending(
     snapshot: Snapshot, stream: str, bucket_id: int, key: str, version: VersionName
 ) -> bool:
     """Returns whether a stream has passed a version without delivering it."""
-    return stream_note(snapshot, stream, _note_key(bucket_id, key, version)) is not None
+    return PENDING[_note_name(bucket_id, key, version)].exists(snapshot, stream)
 
 
 def pending_versions(
     snapshot: Snapshot, stream: str, limit: int, after: bytes = b""
 ) -> list[PendingVersion]:
-    """Returns a page of a stream's pending versions, oldest first, after the note key `after`.
+    """Returns a page of a stream's pending versions, oldest first, after the note name `after`.
 
     Raises:
         CorruptionError: A note is invalid.
     """
-    notes = stream_notes(snapshot, stream, after, limit, _PREFIX)
     try:
-        return [msgspec.msgpack.decode(value, type=PendingVersion) for _, value in notes]
+        return list(PENDING.scan(snapshot, limit, after, stream).values())
     except UNDECODABLE as error:
         raise CorruptionError(f"a pending version of stream {stream}", str(error)) from error
 
@@ -117,6 +119,6 @@ def pending_backlog(snapshot: Snapshot, stream: str) -> PendingBacklog:
     return PendingBacklog(len(found), size_bytes, found[0] if found else None)
 
 
-def _note_key(bucket_id: int, key: str, version: VersionName) -> bytes:
+def _note_name(bucket_id: int, key: str, version: VersionName) -> bytes:
     numbers = version.hlc.to_bytes(8) + bucket_id.to_bytes(8)
-    return _PREFIX + numbers + ordered(key) + version.version_id
+    return numbers + ordered(key) + version.version_id

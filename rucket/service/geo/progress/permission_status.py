@@ -11,10 +11,13 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.hlc import physical_ms_of
-from rucket.service.geo.progress.lane_progress import PROGRESS_KEY, LaneProgress
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX, WITHHELD_KEY
+from rucket.service.geo.progress.stream_notes import (
+    FULL_SYNC,
+    LANE_PROGRESS,
+    STREAM_PREFIX,
+    WITHHELD,
+)
 from rucket.state.access.authorization_epoch import authorization_epoch
-from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
@@ -53,14 +56,11 @@ class PermissionsView(msgspec.Struct, frozen=True):
 def view_permissions(snapshot: Snapshot, region: str) -> PermissionsView:
     """Returns the state that the restriction lane to a region has last stored."""
     stream = STREAM_PREFIX + region
-    note = stream_note(snapshot, stream, PROGRESS_KEY)
-    progress = None if note is None else LaneProgress.decode(note)
+    progress = LANE_PROGRESS.read(snapshot, stream)
     if progress is None or (grants := progress.peer_grants) is None:
         return PermissionsView(PermissionState.UNKNOWN)
     # The lane's position says nothing about older changes that the other region still lacks.
-    has_gap = any(
-        stream_note(snapshot, stream, key) is not None for key in (FULL_SYNC_KEY, WITHHELD_KEY)
-    )
+    has_gap = FULL_SYNC.exists(snapshot, stream) or WITHHELD.exists(snapshot, stream)
     sent_hlc = 0 if has_gap else progress.position.hlc
     if grants.count:
         before_ms = physical_ms_of(min(sent_hlc, grants.oldest_hlc))

@@ -12,23 +12,21 @@ from rucket.model.errors import LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.geo.comparison.reports import PeerComparison, view_peer
-from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.progress.permission_status import PermissionsView, view_permissions
 from rucket.service.geo.progress.stream_notes import (
-    FULL_SYNC_KEY,
-    STATE_KEY,
+    FULL_SYNC,
+    STATE,
     STREAM_PREFIX,
-    WITHHELD_KEY,
+    WITHHELD,
     StreamState,
-    decode_state,
 )
 from rucket.state.changes import changes_of
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.grants.pending_grants import pending_summary
 from rucket.state.rows import applied_position
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
@@ -124,15 +122,15 @@ def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
     for name in settings.other_regions:
         # The status requires a different permission, so it does not list the undecided versions.
         comparisons[name] = msgspec.structs.replace(view_peer(snapshot, settings, name), gaps=())
-        note = stream_note(snapshot, STREAM_PREFIX + name, STATE_KEY)
-        state = StreamState("starting") if note is None else decode_state(note)
-        full_sync = stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY)
-        since_hlc = 0 if full_sync is None else FullSync.decode(full_sync).since_hlc
-        pending = pending_backlog(snapshot, STREAM_PREFIX + name)
-        is_withheld = stream_note(snapshot, STREAM_PREFIX + name, WITHHELD_KEY) is not None
+        stream = STREAM_PREFIX + name
+        state = STATE.read(snapshot, stream) or StreamState("starting")
+        full_sync = FULL_SYNC.read(snapshot, stream)
+        since_hlc = 0 if full_sync is None else full_sync.since_hlc
+        pending = pending_backlog(snapshot, stream)
+        is_withheld = WITHHELD.exists(snapshot, stream)
         reasons = state.reason, _WITHHELD if is_withheld else "", _describe_pending(pending)
         state = msgspec.structs.replace(state, reason=". ".join(filter(None, reasons)))
-        streams[name] = stream_position(snapshot, STREAM_PREFIX + name), state, since_hlc, pending
+        streams[name] = stream_position(snapshot, stream), state, since_hlc, pending
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
     applied, _ = applied_position(snapshot)
     return _IndexState(

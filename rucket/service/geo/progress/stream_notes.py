@@ -5,19 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 import msgspec
+from msgspec.msgpack import Decoder
 
-from rucket.model.records import Record
+from rucket.model.grant_order import PendingSummary  # noqa: TC001 -- msgspec reads annotations
+from rucket.model.records import Hlc, Record, StreamPosition
+from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.region_support import REGION_STREAM_PREFIX
+from rucket.state.notes import Note, packed, unsigned
 
 STREAM_PREFIX: Final = REGION_STREAM_PREFIX
-STATE_KEY: Final = b"state"
-FULL_SYNC_KEY: Final = b"filling"
-SENT_KEY: Final = b"told"
-TARGETS_KEY: Final = b"targets"
-"""The other region's last report of its bucket replication (`RegionHandshake.replicated`)."""
-
-WITHHELD_KEY: Final = b"withheld"
-"""The other region's cluster version when entities were first withheld from it."""
+STREAMS: Final = STREAM_PREFIX + "*"
 
 
 class StreamState(Record, frozen=True):
@@ -36,6 +33,41 @@ class StreamState(Record, frozen=True):
     sent_count: int = 0
 
 
-def decode_state(note: bytes) -> StreamState:
-    """Decodes the state note of a stream."""
-    return msgspec.msgpack.decode(note, type=StreamState)
+class LaneProgress(Record, frozen=True):
+    """The durable state of a restriction lane.
+
+    Attributes:
+        position: All permission changes up to this position have been sent.
+        last_changes: For recently changed buckets, the timestamp of the last object change.
+        floor_hlc: No other bucket has a later object change.
+        claimed_hlc: The other region knows that the log has no gap up to this timestamp, or has
+            been notified of the gap.
+        peer_grants: The pending grants of the other region, after it had merged the changes up to
+            `position`. This is None if that region has not reported them.
+    """
+
+    position: StreamPosition
+    floor_hlc: Hlc
+    last_changes: dict[str, Hlc] = msgspec.field(default_factory=dict)
+    claimed_hlc: Hlc = 0
+    peer_grants: PendingSummary | None = None
+
+
+STATE: Final = Note(STREAMS, b"state", packed(Decoder(StreamState)), None)
+
+_FULL_SYNC: Final = packed(Decoder(FullSync), "the progress of a region's full sync")
+FULL_SYNC: Final = Note(STREAMS, b"filling", _FULL_SYNC, None)
+
+_LANE: Final = packed(Decoder(LaneProgress), "the progress of a region's restrictions")
+LANE_PROGRESS: Final = Note(STREAMS, b"restrictions", _LANE, None)
+
+SENT: Final = Note(STREAMS, b"told", packed(Decoder(dict[str, int])), None)
+"""How far the other region has delivered its changes to each region (`RegionHandshake.told`)."""
+
+TARGETS: Final[Note[dict[str, int] | None, dict[str, int]]] = Note(
+    STREAMS, b"targets", packed(Decoder(dict[str, int] | None)), {}
+)
+"""The other region's last report of its bucket replication (`RegionHandshake.replicated`)."""
+
+WITHHELD: Final = Note(STREAMS, b"withheld", unsigned(2), None)
+"""The other region's cluster version when entities were first withheld from it."""

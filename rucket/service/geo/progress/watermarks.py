@@ -13,16 +13,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from rucket.service.geo.progress.pending import pending_versions
 from rucket.service.geo.progress.stream_notes import (
-    FULL_SYNC_KEY,
-    SENT_KEY,
+    FULL_SYNC,
+    SENT,
     STREAM_PREFIX,
-    TARGETS_KEY,
+    TARGETS,
 )
-from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_note, stream_position
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -59,10 +57,7 @@ def replicated_from_region(snapshot: Snapshot, other_regions: Sequence[str]) -> 
     found = {}
     for name in other_regions:
         position = stream_position(snapshot, STREAM_PREFIX + name)
-        if (
-            position is not None
-            and stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY) is None
-        ):
+        if position is not None and not FULL_SYNC.exists(snapshot, STREAM_PREFIX + name):
             oldest = pending_versions(snapshot, STREAM_PREFIX + name, 1)
             found[name] = min([position.hlc, *(max(0, each.version.hlc - 1) for each in oldest)])
     return found
@@ -71,9 +66,7 @@ def replicated_from_region(snapshot: Snapshot, other_regions: Sequence[str]) -> 
 def replicated_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     """Returns the timestamp up to which all regions have replicated everything, or 0 if unknown."""
     reported = [replicated_from_region(snapshot, other_regions)]
-    for name in other_regions:
-        note = stream_note(snapshot, STREAM_PREFIX + name, SENT_KEY)
-        reported.append({} if note is None else msgspec.msgpack.decode(note, type=dict[str, int]))
+    reported += [SENT.read(snapshot, STREAM_PREFIX + name) or {} for name in other_regions]
     if any(len(timestamps) < len(other_regions) for timestamps in reported):
         return 0
     return min((min(timestamps.values()) for timestamps in reported if timestamps), default=0)
@@ -81,5 +74,4 @@ def replicated_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
 
 def replicated_to_targets(snapshot: Snapshot, region: str) -> dict[str, int] | None:
     """Returns another region's bucket replication watermarks, or None if its release has none."""
-    note = stream_note(snapshot, STREAM_PREFIX + region, TARGETS_KEY)
-    return {} if note is None else msgspec.msgpack.decode(note, type=dict[str, int] | None)
+    return TARGETS.read(snapshot, STREAM_PREFIX + region)

@@ -22,7 +22,7 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.messages.region_messages import Result, SentVersion
 from rucket.ports.index import read_ahead
 from rucket.service.geo.comparison.horizon import HorizonCheck, last_deleted_hlc
-from rucket.service.geo.comparison.notes import latest_trigger
+from rucket.service.geo.comparison.notes import TRIGGER
 from rucket.service.geo.comparison.resolutions import gap_of, resolution_for
 from rucket.state.rules.bucket_merging import joined_region_name
 
@@ -112,7 +112,7 @@ def _is_kept(snapshot: Snapshot, bucket_name: str, sent: SentVersion, now_ms: in
     """
     if sent.is_kept:
         return True
-    decision = latest_trigger(snapshot).resolution
+    decision = TRIGGER.read(snapshot).resolution
     if decision is None or not decision.keeps or now_ms >= decision.expires_ms:
         return False
     return resolution_for(gap_of(bucket_name, sent), [decision]) is not None

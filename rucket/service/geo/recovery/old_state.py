@@ -199,7 +199,7 @@ class OldStateGuard:
             peer_compares = handshake.cluster_version >= RECORDED_PURGES_VERSION
             if not (peer_compares and supports_entities(snapshot)):
                 return True
-            state = notes.pair_state(snapshot, region.name)
+            state = notes.PAIRS[region.name].read(snapshot)
             if state.inbound is None or notes.is_outdated(
                 snapshot, state, state.compared_hlc, settings.other_regions
             ):
@@ -253,7 +253,7 @@ class OldStateGuard:
             reports = [
                 (name, report)
                 for name in self._context.settings.other_regions
-                for report in notes.pair_state(snapshot, name).reports
+                for report in notes.PAIRS[name].read(snapshot).reports
                 if report.undecided_count
             ]
 

@@ -34,9 +34,10 @@ from rucket.model.records import Record
 from rucket.ports.index import Table
 from rucket.ports.tasks import for_each_concurrently
 from rucket.ports.transfer_window import TransferWindow
-from rucket.service.commits import committed, new_commit_id
+from rucket.service.commits import committed, new_commit_id, store_notes
 from rucket.service.geo.membership.rejoining import JOINED_AS, record_origin
 from rucket.service.geo.progress.full_sync import FullSync
+from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.service.geo.receiving.incoming import IncomingChanges, upload_name
 from rucket.service.geo.receiving.uploads import open_upload, store_piece
 from rucket.service.geo.sending.outgoing import OutgoingChanges
@@ -47,13 +48,11 @@ from rucket.state.commands import (
     AbortMultipartUpload,
     EndStream,
     JoinRegions,
-    NoteStream,
-    StreamNote,
 )
 from rucket.state.entity_kinds import required_cluster_version
+from rucket.state.notes import Note, packed
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
-from rucket.state.rules.stream_rules import stream_note
 from rucket.state.set_aside import totals_by_target
 
 if TYPE_CHECKING:
@@ -68,10 +67,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.sending.piece_sending import Piece
     from rucket.state.changes import Change
 
-STREAM: Final = "restore"
-"""The name of the stream that records the progress of a restore."""
 
-_PROGRESS_KEY: Final = b"progress"
 _REFUSED: Final = frozenset({Result.WANTED, Result.NOT_NOW, Result.CLASHES})
 _SETTLED: Final = frozenset({Result.TAKEN, Result.GONE})
 _SMALL_CONCURRENCY: Final = 48
@@ -85,7 +81,7 @@ _MS_PER_S: Final = 1000
 
 def is_restoring(snapshot: Snapshot) -> bool:
     """Returns whether a restore is running or was interrupted."""
-    return stream_note(snapshot, STREAM, _PROGRESS_KEY) is not None
+    return _PROGRESS.exists(snapshot)
 
 
 class RestoreProgress(Record, frozen=True):
@@ -99,6 +95,11 @@ class RestoreProgress(Record, frozen=True):
     filling: bytes
     counts: tuple[int, int, int, int] = (0, 0, 0, 0)
     left_out: int = 0
+
+
+_PROGRESS: Final = Note(
+    "restore", b"progress", packed(msgspec.msgpack.Decoder(RestoreProgress)), None
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +178,7 @@ class Restore:
         await record_origin(self._context, self._source.index)  # This renews the deadline.
         commit_id = self._new_id()
         committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
-        committed(await self._context.commits.commit(EndStream(self._new_id(), STREAM)))
+        committed(await self._context.commits.commit(EndStream(self._new_id(), _PROGRESS.stream)))
         return self._report
 
     def _new_id(self) -> bytes:
@@ -206,13 +207,13 @@ class Restore:
         if self._context.cluster is not None:
             await self._context.cluster.read_barrier()
         with self._context.index.snapshot() as snapshot:
-            saved = stream_note(snapshot, STREAM, _PROGRESS_KEY)
+            progress = _PROGRESS.read(snapshot)
             has_rows = any(
                 snapshot.scan(table, b"", None, 1)
                 for table in (Table.BUCKETS, Table.USERS, Table.ACCESS_KEYS)
             )
             joined = joined_region_name(snapshot)
-        if saved is None:
+        if progress is None:
             if has_rows:
                 raise ConfigurationError(
                     "this cluster isn't empty. A restore requires a cluster with no buckets or "
@@ -228,7 +229,6 @@ class Restore:
             commit_id = self._new_id()
             committed(await self._context.commits.commit(JoinRegions(commit_id, JOINED_AS)))
             return full_sync
-        progress = msgspec.msgpack.decode(saved, type=RestoreProgress)
         if progress.backup != self._source.name:
             raise ConfigurationError(
                 "an earlier restore into this cluster was interrupted. Finish restoring backup "
@@ -238,7 +238,7 @@ class Restore:
             commit_id = self._new_id()
             committed(await self._context.commits.commit(JoinRegions(commit_id, JOINED_AS)))
         self._report = RestoreReport(*progress.counts, progress.left_out)
-        return FullSync.decode(progress.filling)
+        return FULL_SYNC.codec.decode(progress.filling)
 
     async def _save_progress(self, full_sync: FullSync) -> None:
         report = self._report
@@ -249,11 +249,9 @@ class Restore:
             report.version_count,
         )
         saved = RestoreProgress(
-            self._source.name, full_sync.encode(), counts, report.left_out_count
+            self._source.name, FULL_SYNC.codec.encode(full_sync), counts, report.left_out_count
         )
-        note = StreamNote(_PROGRESS_KEY, msgspec.msgpack.encode(saved))
-        command = NoteStream(self._new_id(), STREAM, None, (note,))
-        committed(await self._context.commits.commit(command))
+        await store_notes(self._context, _PROGRESS.stream, _PROGRESS.update(saved))
 
     async def _restore(self, changes: Sequence[Change]) -> None:
         report = self._report

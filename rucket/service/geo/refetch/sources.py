@@ -76,7 +76,7 @@ class DataSources:
             return DataReply(failure=str(error))
         except RegionRejectedError as error:
             # An older release rejects the request as malformed, and reports no status.
-            if context.index.read(lambda snapshot: notes.peer_status(snapshot, name)) is not None:
+            if context.index.read(notes.PEERS[name].read) is not None:
                 return DataReply(failure=str(error))
             response = None
         if response is None or not isinstance(reply := response.body, DataReply):

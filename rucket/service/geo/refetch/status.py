@@ -51,10 +51,10 @@ async def request_checks(context: ServiceContext, hlc: int, bytes_per_s_max: int
     """
     requests = []
     if context.index.read(notes.has_started):
-        requests.append(notes.request_note(Check.PRESENCE, OPERATOR, CheckRequest(hlc)))
+        requests.append(notes.REQUESTS[Check.PRESENCE][OPERATOR].update(CheckRequest(hlc)))
     if bytes_per_s_max is not None:
         request = CheckRequest(hlc, bytes_per_s_max)
-        requests.append(notes.request_note(Check.DIGESTS, OPERATOR, request))
+        requests.append(notes.REQUESTS[Check.DIGESTS][OPERATOR].update(request))
     await commit_notes(context, *requests)
 
 
@@ -64,7 +64,7 @@ def data_status(
     """Returns this region's status for a peer or an operator, or None if losses are not tracked."""
     if not supports_refetch(snapshot):
         return None
-    lost = notes.lost_versions(snapshot, b"", COUNTED_MAX)
+    lost = [*notes.LOST.scan(snapshot, COUNTED_MAX).values()]
     suspects = suspect_blobs(snapshot, COUNTED_MAX)
     mark = notes.requests_mark(snapshot, settings)
     return DataStatus(
@@ -78,9 +78,9 @@ def data_status(
 
 
 def _check_status(snapshot: Snapshot, check: Check, recipient: str) -> CheckStatus:
-    scan = notes.scan_state(snapshot, check)
+    scan = notes.SCANS[check].read(snapshot)
     return CheckStatus(
-        notes.local_request(snapshot, check, OPERATOR),
+        notes.REQUESTS[check][OPERATOR].read(snapshot),
         scan.completed.get(recipient, 0),
         scan.started.get(recipient, 0),
         scan.checked_bytes,
@@ -104,7 +104,7 @@ def view_data(
         reads_data: Whether that request includes the check of the digests.
     """
     is_local = region == settings.region
-    status = data_status(snapshot, settings) if is_local else notes.peer_status(snapshot, region)
+    status = data_status(snapshot, settings) if is_local else notes.PEERS[region].read(snapshot)
     if status is None:
         reason = (
             f"region {region} cannot check its stored data, because its release or cluster version "
@@ -114,7 +114,7 @@ def view_data(
     view, is_checking = RegionData(region, status.lost_count), False
     checks = [(Check.PRESENCE, status.presence), (Check.DIGESTS, status.digests)]
     for check, progress in checks[: 2 if reads_data else 1]:
-        latest_hlc = notes.local_request(snapshot, check, OPERATOR).hlc
+        latest_hlc = notes.REQUESTS[check][OPERATOR].read(snapshot).hlc
         if not since_hlc or (check is Check.PRESENCE and latest_hlc < since_hlc):
             continue
         is_checking |= not since_hlc <= progress.completed_hlc <= latest_hlc

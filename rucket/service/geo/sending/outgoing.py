@@ -36,7 +36,7 @@ from rucket.model.messages.region_messages import (
 )
 from rucket.model.names import BlobId
 from rucket.ports.index import read_ahead
-from rucket.service.geo.comparison.notes import purged_hlc
+from rucket.service.geo.comparison.notes import PURGED
 from rucket.service.geo.membership.rejoining import origin_of
 from rucket.service.geo.permissions.ended_acls import ended_acls
 from rucket.service.geo.progress.pending import PendingVersion
@@ -394,7 +394,7 @@ class _BatchBuilder:
 
     def add_change(self, snapshot: Snapshot, change: Change, source: int) -> None:
         """Adds the messages for a change."""
-        horizon = partial(purged_hlc, snapshot)
+        horizon = partial(PURGED.read, snapshot)
         match change:
             case VersionChange():
                 state = self._state(snapshot, change.bucket_name)

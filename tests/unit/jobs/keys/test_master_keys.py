@@ -21,7 +21,7 @@ from rucket.ports.index import Table
 from rucket.service.active_key import with_active_key
 from rucket.service.admin.master_keys import is_key_unused, list_master_keys
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
+from rucket.service.geo.comparison.notes import PAIRS, PairState, commit_notes
 from rucket.service.geo.recovery.old_state import OldStateGuard
 from rucket.service.health_checks import HealthChecks
 from rucket.state import commands as c
@@ -372,7 +372,7 @@ def test_a_key_is_not_retired_while_the_region_may_have_old_state():
     server.finish()
     server.write("object", "key", 1)
     old_id, compared = ring(1).active.key_id, PairState(inbound=PassReport(1, 1, b"", (b"", b"")))
-    server.run(commit_notes(server.gateway, pair_note("former-peer", compared)))
+    server.run(commit_notes(server.gateway, PAIRS["former-peer"].update(compared)))
     server.restart(2, 1)
 
     server.finish()
@@ -380,6 +380,6 @@ def test_a_key_is_not_retired_while_the_region_may_have_old_state():
     assert server.state(old_id) is KeyState.RETIRING
     assert [each.reason for each in server.job.holds()] == ["regions-unconfigured"]
 
-    server.run(commit_notes(server.gateway, pair_note("former-peer", PairState())))
+    server.run(commit_notes(server.gateway, PAIRS["former-peer"].update(PairState())))
     server.step()
     assert (server.state(old_id), server.job.holds()) == (KeyState.UNUSED, [])

@@ -12,8 +12,8 @@ from rucket.model.jobs.holds import HeldError, HoldReason
 from rucket.model.records import Content
 from rucket.observe.metrics.job_metrics import LifecycleMetrics
 from rucket.state import commands
+from rucket.state.notes import RAW, Note
 from rucket.state.rows import find_object
-from rucket.state.rules.stream_rules import stream_notes
 from tests.unit.service.site_buckets import METADATA, SiteBucket
 
 EXPIRE = {"expiration": c.LifecycleExpiration(days=1)}
@@ -80,7 +80,7 @@ class Store:
         return [key for key in KEYS if find_object(self.site.index, bucket_id, key)]
 
     def notes(self):
-        return stream_notes(self.site.index, "lifecycle", b"", 10)
+        return Note("lifecycle", b"", RAW, None).names(self.site.index, 10)
 
 
 @pytest.fixture

@@ -32,7 +32,7 @@ from rucket.model.records import Content, MultipartUpload, StreamPosition
 from rucket.ports.cluster import ClusterView
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import stream_name
-from rucket.service.geo.comparison.notes import PairState, commit_notes, loss_note, pair_note
+from rucket.service.geo.comparison.notes import LOSS, PAIRS, PairState, commit_notes
 from rucket.service.geo.comparison.verdicts import assess_offer
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.recovery import catch_up, key_histories
@@ -128,7 +128,7 @@ def report(**findings):
 
 
 async def set_comparison(home, inbound):
-    await commit_notes(home.site.gateway, pair_note("other", PairState(inbound=inbound)))
+    await commit_notes(home.site.gateway, PAIRS["other"].update(PairState(inbound=inbound)))
 
 
 async def standalone(sites, versioning, version=6, **actions):
@@ -552,7 +552,7 @@ async def test_a_version_that_no_stream_will_deliver_holds_only_its_key(sites, c
     await set_comparison(home, None if cause == "not compared" else report(**findings))
     if cause == "lost region":
         state = PairState(peer_incarnation=b"1", inbound=report())
-        await commit_notes(home.site.gateway, pair_note("other", state), loss_note(2))
+        await commit_notes(home.site.gateway, PAIRS["other"].update(state), LOSS.update(2))
 
     assert [scope for _, scope in await run_pass(home, link)] == ["bucket/key"]
     assert visible(home, "key", "log") == ["key"]
@@ -562,7 +562,7 @@ async def test_an_earlier_release_with_changes_from_a_lost_region_holds_everythi
     home, _, link = await two_regions(sites, "", **EXPIRE)
     await home.put()
     state = PairState(peer_incarnation=b"1", inbound=report())
-    await commit_notes(home.site.gateway, pair_note("other", state), loss_note(2))
+    await commit_notes(home.site.gateway, PAIRS["other"].update(state), LOSS.update(2))
 
     with pytest.raises(IncompleteStateError, match="changes from a lost region"):
         await lifecycle(home, link).run()

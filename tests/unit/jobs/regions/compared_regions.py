@@ -18,7 +18,7 @@ from rucket.observe.metrics.comparison_metrics import ComparisonMetrics
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison.reports import request_comparison, view_comparison
 from rucket.service.geo.comparison.responder import respond_to_comparison
-from rucket.service.geo.progress.stream_notes import SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.progress.stream_notes import SENT, STREAM_PREFIX
 from rucket.service.geo.receiving.incoming import IncomingChanges
 from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.service.geo.sending.outgoing import OutgoingChanges
@@ -29,7 +29,6 @@ from rucket.state.commands import (
     NoteStream,
     PutObject,
     RaiseClusterVersion,
-    StreamNote,
 )
 from rucket.state.rows import find_bucket
 from rucket.state.versions.object_versions import find_version
@@ -64,7 +63,7 @@ class Region:
 
     async def set_stream_positions(self, hlc=_FAR_FUTURE_HLC):
         others = self.context.settings.other_regions
-        note = StreamNote(SENT_KEY, msgspec.msgpack.encode(dict.fromkeys(others, hlc)))
+        note = SENT.update(dict.fromkeys(others, hlc))
         for name in others:
             await self.commit(NoteStream, STREAM_PREFIX + name, StreamPosition(1, hlc), (note,))
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import msgspec
 import pytest
 
 from rucket.jobs.regions.history import expire_history
@@ -12,10 +11,10 @@ from rucket.model.jobs.holds import Holds
 from rucket.model.messages.comparison_messages import PassReport
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
 from rucket.ports.index import Table
-from rucket.service.geo.comparison.notes import TOMBSTONE_MS_MIN, PairState, commit_notes, pair_note
-from rucket.service.geo.progress.stream_notes import SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.comparison.notes import PAIRS, TOMBSTONE_MS_MIN, PairState, commit_notes
+from rucket.service.geo.progress.stream_notes import SENT, STREAM_PREFIX
 from rucket.service.geo.recovery.old_state import OldStateGuard
-from rucket.state.commands import JoinRegions, NoteStream, StreamNote
+from rucket.state.commands import JoinRegions, NoteStream
 from rucket.state.versions.tombstones import find_tombstone, history_key, put_tombstone
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
 from tests.unit.state.applied_log import an_id
@@ -52,11 +51,11 @@ async def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(
     put_tombstone(node.index, "bucket", "key", NULL_VERSION, stone)
     for number, name in enumerate(gateway.settings.other_regions):
         clean = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""))
-        await commit_notes(gateway, pair_note(name, PairState(outbound=clean, inbound=clean)))
-        note = msgspec.msgpack.encode(told.get(name, {}))
+        await commit_notes(gateway, PAIRS[name].update(PairState(outbound=clean, inbound=clean)))
+        note = SENT.update(told.get(name, {}))
         position = StreamPosition(1, NOW_HLC)
         await gateway.commits.commit(
-            NoteStream(an_id(number), STREAM_PREFIX + name, position, (StreamNote(SENT_KEY, note),))
+            NoteStream(an_id(number), STREAM_PREFIX + name, position, (note,))
         )
     await expire_history(gateway, OldStateGuard(gateway), conflict_ms=0)
     node.tasks.close()
@@ -88,8 +87,8 @@ async def test_only_an_unrepaired_difference_holds_old_tombstones(findings, reas
     tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
     put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
     report = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""), **findings)
-    await commit_notes(gateway, pair_note("eu", PairState(outbound=report, inbound=report)))
-    note = StreamNote(SENT_KEY, msgspec.msgpack.encode({"us": NOW_HLC}))
+    await commit_notes(gateway, PAIRS["eu"].update(PairState(outbound=report, inbound=report)))
+    note = SENT.update({"us": NOW_HLC})
     position = StreamPosition(1, NOW_HLC)
     await gateway.commits.commit(NoteStream(an_id(1), STREAM_PREFIX + "eu", position, (note,)))
     await expire_history(gateway, OldStateGuard(gateway), 0, holds)

@@ -283,7 +283,7 @@ async def test_an_earlier_success_does_not_hide_a_peer_that_cannot_compare(cause
         view = await eu.verify()
         assert view.result == view_comparison(eu.context).result == "unknown"
         assert cause in view.regions[0].reason
-        obstacle = notes.pair_state(eu.index, "us").obstacle
+        obstacle = notes.PAIRS["us"].read(eu.index).obstacle
         assert obstacle.is_unsupported == us.is_old_release
 
         us.is_down = us.is_old_release = False

@@ -21,7 +21,7 @@ from rucket.model.messages.region_messages import (
 from rucket.model.records import Content, StreamPosition
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.progress.arrival import arrival_status
-from rucket.service.geo.progress.stream_notes import STATE_KEY, decode_state
+from rucket.service.geo.progress.stream_notes import STATE
 from rucket.service.geo.sending.outgoing import OutgoingChanges
 from rucket.service.region_support import regions_without_iam_records
 from rucket.state.buckets.last_access_settings import LAST_ACCESS_SETTING
@@ -33,7 +33,6 @@ from rucket.state.commands import (
     RaiseClusterVersion,
 )
 from rucket.state.rows import find_bucket, find_object
-from rucket.state.rules.stream_rules import stream_note
 from tests.unit.fakes import NOW_MS, SETTINGS, Node
 from tests.unit.state.applied_log import AppliedLog, metadata
 
@@ -169,9 +168,7 @@ async def test_a_region_of_another_release_is_told_nothing() -> None:
     node.tasks.close()
 
     assert pause_s > 0
-    note = ports.log.index.read(lambda rows: stream_note(rows, "geo/eu", STATE_KEY))
-    assert note is not None
-    state = decode_state(note)
+    state = STATE.read(ports.log.index, "geo/eu")
     assert state.state == "refused"
     assert "Run the same release in both regions" in state.reason
     assert not ports.known

@@ -12,9 +12,9 @@ from rucket.service.geo.progress.stream_notes import STREAM_PREFIX
 from rucket.service.identity import user_administration
 from rucket.service.identity.principals import resolve_role
 from rucket.service.identity.users import find_credentials
-from rucket.service.region_support import LACKS_IAM_KEY
+from rucket.service.region_support import LACKS_IAM
 from rucket.state.changes import AccessKeyChange, EntityChange, UserChange
-from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.commands import NoteStream
 from rucket.state.iam.kinds import RECORD
 from rucket.state.rows import ACCESS_KEY, USER
 from tests.unit.service.replicating_sites import Site, Sites, settle
@@ -198,7 +198,7 @@ async def test_users_cannot_be_restricted_while_a_region_would_ignore_it(sites: 
     site = await sites.add("eu")
     iam = Iam(site.gateway)
     await iam.CreateUser(UserName="ada", PermissionsBoundary=S3_FULL)
-    await site.commit(NoteStream, f"{STREAM_PREFIX}other", None, (StreamNote(LACKS_IAM_KEY, b"1"),))
+    await site.commit(NoteStream, f"{STREAM_PREFIX}other", None, (LACKS_IAM.update(b"1"),))
 
     await iam.CreateGroup(GroupName="team")
     await iam.CreateUser(UserName="bea")

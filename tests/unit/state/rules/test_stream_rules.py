@@ -8,10 +8,9 @@ from rucket.model.records import StreamPosition
 from rucket.ports.index import Table
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import EndStream, NoteStream, StreamNote
+from rucket.state.notes import RAW, Note
 from rucket.state.rules.stream_rules import (
     end_stream,
-    stream_note,
-    stream_notes,
     stream_position,
     stream_positions,
     update_stream,
@@ -19,6 +18,7 @@ from rucket.state.rules.stream_rules import (
 from tests.unit.fakes import FakeIndex
 
 ID = bytes(16)
+NOTES = Note("s", b"", RAW, None)
 
 
 def _note(index, name, number, *notes):
@@ -46,13 +46,14 @@ def test_notes_are_read_in_order_changed_and_forgotten():
     _note(index, "s", 1, (b"a", b"1"), (b"b1", b"2"), (b"b2", b"3"), (b"\xff", b"4"))
     _note(index, "t", None, (b"b", b"other"))
     assert stream_position(index, "t") is None
-    assert stream_notes(index, "s", b"", 2) == [(b"a", b"1"), (b"b1", b"2")]
-    assert stream_notes(index, "s", b"b1", 9) == [(b"b2", b"3"), (b"\xff", b"4")]
-    assert stream_notes(index, "s", b"", 9, b"b") == [(b"b1", b"2"), (b"b2", b"3")]
-    assert stream_notes(index, "s", b"b1", 9, b"b") == [(b"b2", b"3")]
+    assert NOTES.scan(index, 2) == {b"a": b"1", b"b1": b"2"}
+    assert NOTES.names(index, 9, after=b"b1") == [b"b2", b"\xff"]
+    assert NOTES["b"].scan(index, 9) == {b"b1": b"2", b"b2": b"3"}
+    assert NOTES["b"].names(index, 9, after=b"b1") == [b"b2"]
+    assert Note("s", b"b", RAW, None).scan(index, 9, after=b"1") == {b"2": b"3"}
     _note(index, "s", None, (b"a", None), (b"b1", b"new"))
-    assert stream_note(index, "s", b"a") is None
-    assert stream_note(index, "s", b"b1") == b"new"
+    assert NOTES["a"].read(index) is None
+    assert NOTES["b1"].read(index) == b"new"
     assert stream_position(index, "s").sequence_number == 1
 
 
@@ -63,7 +64,7 @@ def test_a_stream_that_has_ended_leaves_nothing():
     _note(index, "s2", 2)
     end_stream(EndStream(ID, "s"), 1, index)
     assert list(stream_positions(index)) == ["s2"]
-    assert stream_notes(index, "s", b"", 9) == []
+    assert NOTES.names(index, 9) == []
 
 
 @pytest.mark.parametrize(("version", "expected"), [(3, 24), (4, 61)])

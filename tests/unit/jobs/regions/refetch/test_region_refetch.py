@@ -39,7 +39,8 @@ from rucket.service.geo.refetch.stored_versions import StoredVersion, identity_o
 from rucket.service.suspect_blobs import STREAM
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.job_controls import pause_job
-from rucket.state.rules.stream_rules import delete_stream, stream_notes
+from rucket.state.notes import RAW, Note
+from rucket.state.rules.stream_rules import delete_stream
 from rucket.state.versions.object_versions import name_of
 from tests.unit.jobs.regions.refetching_regions import regions_with_bucket
 
@@ -194,11 +195,11 @@ async def test_regions_that_both_lack_the_data_come_to_rest_until_it_is_deleted(
         us.lose("key")
         await eu.report("key")
         await deployment.run(30)
-        finding = notes.latest_finding(eu.index)
+        finding = notes.FINDING.read(eu.index)
 
         await eu.report("key")
         await deployment.run(30)
-        assert notes.latest_finding(eu.index) == finding
+        assert notes.FINDING.read(eu.index) == finding
         assert eu.lost == {"eu": 1, "us": 1}
 
         await eu.delete("key")
@@ -298,7 +299,7 @@ async def test_a_region_below_version_7_stores_nothing_and_prevents_a_claim_abou
 
         assert peer.result == "unknown"
         assert "region us cannot check its stored data" in peer.reason
-        assert not stream_notes(us.index, STREAM, b"", 1)
+        assert not Note(STREAM, b"", RAW, None).names(us.index, 1)
         with pytest.raises(InvalidRequest, match="Finalize"):
             await request_comparison(us.context, VerifyRequest(data=True))
 

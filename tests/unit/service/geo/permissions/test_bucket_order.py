@@ -18,7 +18,7 @@ from rucket.model.records import Content, Retention
 from rucket.policy.requester import Requester
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.pending import pending_note
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY
+from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.service.geo.requests.global_writes import GlobalWrites
 from rucket.service.geo.requests.region_commits import RegionCommits
 from rucket.service.geo.sending.peers import Peer
@@ -176,12 +176,12 @@ async def test_a_grant_waits_for_a_full_sync_and_for_pending_versions(sites):
     await eu.put("secret")
     await eu.configure(POLICY, public(""))
     sync = FullSync(since_hlc=since_hlc, told_from_hlc=applied_position(eu.site.index)[1])
-    await link.note(StreamNote(FULL_SYNC_KEY, sync.encode()))
+    await link.note(FULL_SYNC.update(sync))
     await link.deliver()
     assert not us.allows("secret")
     change = VersionChange(1, "bucket", "secret", name_of(eu.version("secret")))
     pending = pending_note(change, 1, "unreadable")
-    await link.note(StreamNote(FULL_SYNC_KEY, None), pending)
+    await link.note(FULL_SYNC.deletion(), pending)
     await link.run_lane()
     assert not us.allows("secret")
     await link.note(StreamNote(pending.key, None))

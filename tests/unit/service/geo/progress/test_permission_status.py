@@ -1,11 +1,8 @@
 """``geo status`` shows when this region's permission changes work in another region."""
 
-import msgspec
-
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.permission_status import view_permissions
-from rucket.service.geo.progress.stream_notes import FULL_SYNC_KEY
-from rucket.state.commands import StreamNote
+from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.state.rows import applied_position
 from tests.unit.state.grants.accounts import ADA, Account, listing
 
@@ -45,7 +42,7 @@ async def test_the_status_does_not_vouch_for_a_region_that_cannot_report(sites):
 async def test_the_status_does_not_vouch_for_a_region_during_a_full_sync(sites):
     account = await Account().create(sites)
     _, hlc = applied_position(account.eu.site.index)
-    sync = msgspec.msgpack.encode(FullSync(since_hlc=hlc, told_from_hlc=hlc))
-    await account.link.note(StreamNote(FULL_SYNC_KEY, sync))
+    sync = FullSync(since_hlc=hlc, told_from_hlc=hlc)
+    await account.link.note(FULL_SYNC.update(sync))
     await account.link.run_lane()
     assert status(account) == ("sending", 0)

@@ -1,7 +1,7 @@
 """``geo status`` shows when this region's permission changes work in another region."""
 
 from rucket.service.geo.progress.full_sync import FullSync
-from rucket.service.geo.progress.permission_status import view_permissions
+from rucket.service.geo.progress.status import view_permissions
 from rucket.service.geo.progress.stream_notes import FULL_SYNC
 from rucket.state.rows import applied_position
 from tests.unit.state.grants.accounts import ADA, Account, listing

@@ -27,7 +27,7 @@ from rucket_platform.tools.pinned import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from rucket_platform.tools.progress import Progress
 
@@ -35,6 +35,20 @@ MODULES_DIRECTORY = resource("tools")
 
 # Two parallel compilers use about 2 GiB of memory and leave a small machine usable.
 _PARALLEL_COMPILERS = 2
+# Less frequent garbage collection speeds up the compiler, and the limit bounds the extra memory.
+_GARBAGE_COLLECTION = {"GOGC": "400", "GOMEMLIMIT": "1GiB"}
+_QUICK_BUILD_FLAGS = (
+    # Without inlining and debug information, the compiler needs a third less CPU time. Turning off
+    # optimization too (-N) saves nothing more.
+    "-gcflags=all=-l -dwarf=false",
+    # The standard library keeps the default flags, because Pulumi's startup depends on its speed.
+    "-gcflags=std=",
+    # This tag omits 135 packages that only the gRPC client of Google Cloud Storage needs. Pulumi's
+    # gs:// backend uses the HTTP client.
+    "-tags=disable_grpc_modules",
+)
+# Go compiles only stale packages. The others are in its build cache.
+_STALE_PACKAGES_TEMPLATE = "{{if .Stale}}stale {{.ImportPath}} {{.Dir}}{{end}}"
 _ERROR_LINES = 15
 _INSTALL_GO = "building {what} needs Go 1.25 or newer: install it (https://go.dev/dl)"
 _OR_PULUMI = ", or put a current Pulumi on PATH (https://www.pulumi.com/docs/install)"
@@ -48,6 +62,7 @@ class Module:
         directory: The directory in `platform/tools` whose `go.mod` pins the command.
         version: The command's version, without the `v` prefix.
         version_variable: The Go variable that is set to the version at link time, if any.
+        build_flags: Additional flags for `go build`.
     """
 
     directory: str
@@ -55,6 +70,7 @@ class Module:
     executable: str
     version: str
     version_variable: str = ""
+    build_flags: tuple[str, ...] = ()
 
 
 # The Automation API reads the engine's version, which is empty unless this variable is set.
@@ -65,6 +81,7 @@ _ENGINE = Module(
     "pulumi",
     PULUMI_VERSION,
     _PULUMI_VERSION_VARIABLE,
+    _QUICK_BUILD_FLAGS,
 )
 _LANGUAGE_HOST = Module(
     "language-python",
@@ -72,6 +89,7 @@ _LANGUAGE_HOST = Module(
     "pulumi-language-python",
     LANGUAGE_HOST_VERSION,
     _PULUMI_VERSION_VARIABLE,
+    _QUICK_BUILD_FLAGS,
 )
 YAML_HOST = Module(
     "language-yaml",
@@ -79,7 +97,9 @@ YAML_HOST = Module(
     "pulumi-language-yaml",
     "1.25.0",
     "github.com/pulumi/pulumi-yaml/pkg/version.Version",
+    _QUICK_BUILD_FLAGS,
 )
+# Toxiproxy carries the traffic of chaos tests, so it is fully optimized.
 TOXIPROXY = Module(
     "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server", "toxiproxy-server", "2.5.0"
 )
@@ -96,15 +116,14 @@ def build_from_modules(destination: Path, show: Callable[[str], None]) -> None:
         ToolError: Go is missing or the build failed. The message ends with Go's output.
     """
     go = _find_go("the Pulumi engine", _OR_PULUMI)
-    for module in (_LANGUAGE_HOST, _ENGINE):
-        _build(go, module, destination, show)
+    _build(go, (_LANGUAGE_HOST, _ENGINE), destination, show)
     _copy_exec_shim(go, destination)
     wrap_language_host(destination / _LANGUAGE_HOST.executable)
 
 
 def build_module(module: Module, destination: Path, show: Callable[[str], None]) -> None:
     """Like `build_from_modules`, but builds a single executable."""
-    _build(_find_go(module.executable), module, destination, show)
+    _build(_find_go(module.executable), (module,), destination, show)
 
 
 def ensure_module(module: Module, progress: Progress, *, typical_duration: str) -> Path:
@@ -120,7 +139,7 @@ def ensure_module(module: Module, progress: Progress, *, typical_duration: str) 
     title = f"building {module.directory} {module.version} from its Go module (first run only)"
     with (
         tempfile.TemporaryDirectory(dir=cached.parent, prefix="installing-") as staging,
-        progress.step(title, typical_duration=typical_duration) as show,
+        progress.step(title, typical_duration=typical_duration, keep_detail=True) as show,
     ):
         build_module(module, Path(staging), show)
         (Path(staging) / module.executable).replace(cached)
@@ -134,29 +153,64 @@ def _find_go(tool: str, alternative: str = "") -> str:
     return go
 
 
-def _build(go: str, module: Module, destination: Path, show: Callable[[str], None]) -> None:
-    show(f"{module.executable}: downloading Go modules")
-    linker_flags = "-s -w"
-    if module.version_variable:
-        linker_flags += f" -X {module.version_variable}=v{module.version}"
-    command = [go, "build", "-v", "-trimpath", "-p", str(_PARALLEL_COMPILERS)]
-    command += ["-ldflags", linker_flags, "-o", str(destination / module.executable)]
+class _BuildProgress:
+    """Reports the share of the stale packages that Go has compiled, across several modules."""
+
+    def __init__(self, show: Callable[[str], None]) -> None:
+        self._show = show
+        self._directories: dict[tuple[Module, str], str] = {}
+        # A directory identifies one version of a package, so a shared package counts only once.
+        self._stale: set[str] = set()
+        self._compiled: set[str] = set()
+
+    def read_list_output(self, module: Module, line: str) -> None:
+        if line.startswith("stale "):
+            _, package, directory = line.split(" ", 2)
+            self._directories[module, package] = directory
+            self._stale.add(directory)
+
+    def read_build_output(self, module: Module, line: str) -> None:
+        if directory := self._directories.get((module, line)):
+            self._compiled.add(directory)
+            # Linking counts as one more step, so that an unfinished build never shows 100%.
+            percent = 100 * len(self._compiled) // (len(self._stale) + 1)
+            activity = "linking" if line == module.package else "compiling"
+            self._show(f"{percent}%, {activity} {module.executable}")
+
+
+def _build(
+    go: str, modules: Sequence[Module], destination: Path, show: Callable[[str], None]
+) -> None:
+    progress = _BuildProgress(show)
+    for module in modules:
+        show(f"0%, downloading Go modules for {module.executable}")
+        listing = [go, "list", "-deps", "-f", _STALE_PACKAGES_TEMPLATE]
+        _run_go(listing, module, progress.read_list_output)
+    for module in modules:
+        linker_flags = "-s -w"
+        if module.version_variable:
+            linker_flags += f" -X {module.version_variable}=v{module.version}"
+        command = [go, "build", "-v", "-p", str(_PARALLEL_COMPILERS)]
+        command += ["-ldflags", linker_flags, "-o", str(destination / module.executable)]
+        _run_go(command, module, progress.read_build_output)
+    show("100%")
+
+
+def _run_go(command: Sequence[str], module: Module, read: Callable[[Module, str], None]) -> None:
+    """Run a Go command on the module's package, and pass each line of its output to `read`."""
     last_lines: deque[str] = deque(maxlen=_ERROR_LINES)
-    compiled = 0
     with build_process(
-        [*command, module.package],
+        [*command, "-trimpath", *module.build_flags, module.package],
         directory=MODULES_DIRECTORY / module.directory,
         environment=_environment(),
-    ) as build:
-        assert build.stdout is not None
-        for line in build.stdout:
-            last_lines.append(line.rstrip())
-            if not line.startswith("go: "):
-                compiled += 1
-                show(f"{module.executable}: {compiled} packages compiled")
-        build.wait()
-    if build.returncode != 0:
-        raise ToolError("go build failed:\n    " + "\n    ".join(last_lines))
+    ) as process:
+        assert process.stdout is not None
+        for line in map(str.rstrip, process.stdout):
+            last_lines.append(line)
+            read(module, line)
+        process.wait()
+    if process.returncode != 0:
+        raise ToolError(f"go {command[1]} failed:\n    " + "\n    ".join(last_lines))
 
 
 def _copy_exec_shim(go: str, destination: Path) -> None:
@@ -178,4 +232,5 @@ def _copy_exec_shim(go: str, destination: Path) -> None:
 
 def _environment() -> dict[str, str]:
     # The user's Go flags must not affect the build.
-    return {**os.environ, "GOFLAGS": "-mod=readonly", "GOWORK": "off", "CGO_ENABLED": "0"}
+    fixed = {"GOFLAGS": "-mod=readonly", "GOWORK": "off", "CGO_ENABLED": "0"}
+    return {**_GARBAGE_COLLECTION, **os.environ, **fixed}

@@ -81,7 +81,7 @@ def ensure_yaml_host(tools: ToolSet, progress: Progress) -> Path:
         return host
     if tools.directory != _cached_directory():
         raise ToolError(f"{host} is missing. Reinstall Pulumi, whose releases include that file.")
-    built = ensure_module(YAML_HOST, progress, typical_duration="3 minutes on 2 cores")
+    built = ensure_module(YAML_HOST, progress, typical_duration="several minutes")
     with suppress(FileExistsError):
         host.hardlink_to(built)
     return host
@@ -145,7 +145,7 @@ def _download_or_build(directory: Path, progress: Progress, releases_url: str) -
     for stale in directory.iterdir():
         shutil.rmtree(stale) if stale.is_dir() else stale.unlink()
     title = f"building Pulumi {PULUMI_VERSION} from Go modules (first run only)"
-    with progress.step(title, typical_duration="4 to 7 minutes on 2 cores") as show:
+    with progress.step(title, typical_duration="7 to 14 minutes", keep_detail=True) as show:
         build_from_modules(directory, show)
     return "build from Go modules"
 

@@ -36,8 +36,13 @@ class Progress:
         self._console.print(escape_controls(line), markup=False, highlight=False, soft_wrap=True)
 
     @contextmanager
-    def step(self, title: str, *, typical_duration: str) -> Iterator[Callable[[str], None]]:
+    def step(
+        self, title: str, *, typical_duration: str, keep_detail: bool = False
+    ) -> Iterator[Callable[[str], None]]:
         """Show `title` as in progress until the block exits.
+
+        Args:
+            keep_detail: Whether the line that reports completion includes the last detail text.
 
         Yields:
             A function that updates the detail text after the title.
@@ -48,11 +53,13 @@ class Progress:
         def show(text: str) -> None:
             detail[0] = one_line(text)
 
+        def suffix() -> str:
+            return f", {detail[0]}" if detail[0] else ""
+
         def line() -> str:
-            suffix = f", {detail[0]}" if detail[0] else ""
             return (
                 f"{title}: {_format_duration(time.monotonic() - started)} (usually "
-                f"{typical_duration}){suffix}"
+                f"{typical_duration}){suffix()}"
             )
 
         finished = threading.Event()
@@ -64,7 +71,8 @@ class Progress:
         finally:
             finished.set()
             reporter.join()
-        self.log(f"{title}: done in {_format_duration(time.monotonic() - started)}")
+        duration = _format_duration(time.monotonic() - started)
+        self.log(f"{title}: done in {duration}{suffix() if keep_detail else ''}")
 
     def _report_on_terminal(self, line: Callable[[], str], finished: threading.Event) -> None:
         with self._console.status(line()) as status:

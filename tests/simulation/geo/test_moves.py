@@ -296,6 +296,7 @@ def test_a_deletion_that_a_region_passes_on_without_the_new_name_stays_pending(v
     async def story(regions):
         await _prepare(regions, versioning=versioning)
         regions.stall_replication()
+        regions.streams.late_rate = 0  # A late request could bring the new name.
         await _move(regions, "one/key", "two/key")
         await regions.tasks.sleep(7)
         await _pass_on_only_the_deletion(regions)

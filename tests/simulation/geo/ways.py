@@ -53,6 +53,7 @@ class Ways:
         regions: by name.
         cut: from where to where nothing arrives.
         loss_rate: how often a request, or an answer, is lost otherwise.
+        late_rate: how often a request that seems lost arrives later, even over a cut link.
         piece_delay_s: the additional time that each piece of a large version takes.
     """
 
@@ -60,6 +61,7 @@ class Ways:
         self.regions: dict[str, RegionWorld] = {}
         self.cut: set[tuple[str, str]] = set()
         self.loss_rate = self.piece_delay_s = 0.0
+        self.late_rate = 0.5
         self._random = scheduler.random_stream("ways")
         self._network = Process(scheduler, "ways")
         self._tasks = SimulatedTasks(self._network)
@@ -88,7 +90,7 @@ class Ways:
         await self._tasks.sleep(self._random.choice(_DELAYS_S) * self._random.random())
         if (source, target) not in self.cut and self._random.random() >= self.loss_rate:
             return
-        if request is not None and self._random.random() < 0.5:
+        if request is not None and self._random.random() < self.late_rate:
             self._tasks.spawn(self._arrive_late(target, request), "late request")
         raise RegionUnreachableError(f"nothing gets from {source} to {target}")
 

@@ -10,6 +10,7 @@ from rucket.jobs.regions import history
 from rucket.jobs.regions.queue import ChangeQueue
 from rucket.jobs.regions.replication import RegionStream
 from rucket.model.messages.region_messages import BatchResponse, Result
+from rucket.service.geo.comparison import notes as comparison_notes
 from rucket.service.geo.progress.full_sync import FullSync
 from rucket.service.geo.progress.watermarks import replicated_from_region
 from rucket.service.identity import user_administration
@@ -70,10 +71,13 @@ def _told_from_here_alone(snapshot: Snapshot, others: Sequence[str]) -> int:
 
 @contextmanager
 def _early_purges() -> Iterator[None]:
-    """Purges tombstones without waiting for incoming streams or for a comparison."""
-    with ExitStack() as stack:
-        for name in ("replicated_by_all", "confirmed_by_all"):
-            stack.enter_context(replaced(history, name, _told_from_here_alone))
+    """Purges tombstones without waiting for incoming streams, a comparison or the old state guard.
+    """
+    with (
+        replaced(history, "replicated_by_all", _told_from_here_alone),
+        replaced(comparison_notes, "confirmed_by_all", _told_from_here_alone),
+        replaced(history, "_permitted", lambda _guard, rows, _holds: tuple(rows)),
+    ):
         yield
 
 

@@ -71,8 +71,7 @@ def _told_from_here_alone(snapshot: Snapshot, others: Sequence[str]) -> int:
 
 @contextmanager
 def _early_purges() -> Iterator[None]:
-    """Purges tombstones without waiting for incoming streams, a comparison or the old state guard.
-    """
+    """Purges tombstones without waiting for incoming streams, a comparison or any guard."""
     with (
         replaced(history, "replicated_by_all", _told_from_here_alone),
         replaced(comparison_notes, "confirmed_by_all", _told_from_here_alone),

@@ -57,8 +57,8 @@ _COMPLETED = {
 """The complete form of the commands that a step abbreviates, after any command that they need."""
 
 _RECOVER = "cluster recover -d DIR"
-_OWN_TESTS = {_RECOVER, "restore", "verify"}
-"""These commands need a stopped node or an empty store."""
+_OWN_TESTS = {_RECOVER, "admin device replace", "restore", "verify"}
+"""These commands need a stopped node, a lost disk or an empty store."""
 
 _ANSWERS = {
     "geo join": "has already joined",

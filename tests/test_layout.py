@@ -7,21 +7,16 @@ from grimp import ImportGraph
 
 from tests.support.import_contract import NoTestModuleImports
 from tests.support.paths import REPOSITORY
-from tests.support.related_tests import main, related_tests
+from tests.support.related_tests import UNIT_TESTS, main, related_tests
 
 _TESTS = REPOSITORY / "tests"
-_SOURCES_OUTSIDE_THE_SERVER = {
-    "chaos": "chaos",
-    "conformance": "conformance",
-    "loadtests": "loadtests",
-    "platform": "platform/rucket_platform",
-}
 
 
 def _source_folder(test_file):
-    first, *rest = test_file.relative_to(_TESTS / "unit").parts
-    source = _SOURCES_OUTSIDE_THE_SERVER.get(first, f"rucket/{first}")
-    return REPOSITORY.joinpath(source, *rest).parent
+    folder = test_file.relative_to(REPOSITORY).parent
+    mirrors = [each for each in UNIT_TESTS.items() if folder.is_relative_to(each[1])]
+    source, tests = max(mirrors, key=lambda each: len(each[1]))
+    return REPOSITORY / source / folder.relative_to(tests)
 
 
 def test_every_unit_test_folder_matches_a_source_package():

@@ -10,7 +10,7 @@ import grimp
 
 from tests.support.paths import REPOSITORY
 
-_UNIT_TESTS = {
+UNIT_TESTS = {
     "rucket": "tests/unit",
     "platform/rucket_platform": "tests/unit/platform",
     "chaos": "tests/unit/chaos",
@@ -27,7 +27,7 @@ def mirror_of(folder):
     """Returns the test folder of a source folder, or None if the folder is not source."""
     if folder.is_relative_to("rucket/console"):
         return Path("tests/console")  # These tests drive whole pages, so they have no sub-folders.
-    for source, tests in _UNIT_TESTS.items():
+    for source, tests in UNIT_TESTS.items():
         if folder.is_relative_to(source):
             return tests / folder.relative_to(source)
     return None
@@ -91,7 +91,7 @@ def _source(argument):
         sys.exit(f"{argument} does not exist. Give its path from the root of the repository.")
     source = path.relative_to(REPOSITORY) if path.is_relative_to(REPOSITORY) else path
     if mirror_of(source) is None:
-        sys.exit(f"{argument} is not source code. Name a path in {', '.join(_UNIT_TESTS)}.")
+        sys.exit(f"{argument} is not source code. Name a path in {', '.join(UNIT_TESTS)}.")
     return source
 
 

@@ -18,6 +18,8 @@ MARKS_include := not long
 MARKS_skip := not long and not slow
 MARKS_only := not long and slow
 SELECTION = -m "$(or $(MARKS_$(SLOW)),$(error SLOW must be include, skip or only))"
+# SHARD=2/4 runs the second quarter of a long suite.
+SHARDING = $(if $(SHARD),-p tests.support.shards --shard $(SHARD))
 DEPLOYING := -n 2 --dist loadfile --timeout 900
 PLATFORM := .venv/bin/python -m rucket_platform
 # Started as a module, rucketctl names make targets in its messages.
@@ -64,14 +66,18 @@ test: .venv/installed ## Set up and run the quick suite: unit tests, a real serv
 
 .PHONY: test-all
 test-all: .venv/installed ## Run the remaining tests, except deployments: simulations, power cuts, real clients
-	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio tests/postgres) -p tests.support.scheduling -n 3 --no-loadscope-reorder $(SELECTION)
+	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio tests/postgres) -p tests.support.scheduling -n 3 --no-loadscope-reorder $(SELECTION) $(SHARDING)
 
 .PHONY: check
 check: lint types layers ## Run lint, types and layers
 
 .PHONY: ci-full
-ci-full: ## Run the checks that .ci/run leaves out, with fresh seeds (PARTS="slow simulators" selects parts)
+ci-full: ## Run the checks that .ci/run leaves out, except those that have passed on this code (PARTS="slow fuzz-1" selects steps)
 	@.ci/full $(PARTS)
+
+.PHONY: ci-status
+ci-status: ## Show which steps of ci-full have not passed on the current code
+	@.ci/full --status $(PARTS)
 
 .PHONY: help-all
 help-all: ## List all targets

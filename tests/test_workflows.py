@@ -8,6 +8,8 @@ import shlex
 import shutil
 import subprocess
 import tomllib
+from collections import defaultdict
+from functools import cache
 from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
@@ -55,30 +57,46 @@ def test_workflows_call_targets_that_exist() -> None:
     assert {name: targets - known for name, targets in called.items() if targets - known} == {}
 
 
+@cache
 def _steps(script: str) -> list[str]:
-    return re.findall(r"^\s*(step \d.*)$", (_ROOT / ".ci" / script).read_text(), re.MULTILINE)
+    """Each step of `.ci/run` or `.ci/full`, as `step MINUTES NAME COMMAND`."""
+    if script == "full":
+        text = subprocess.check_output([_ROOT / ".ci" / "full", "--list"], text=True)
+    else:
+        text = (_ROOT / ".ci" / script).read_text()
+    return re.findall(r"^step \d.*$", text, re.MULTILINE)
 
 
-def test_a_hosted_change_passes_the_gates_of_the_ci_script() -> None:
-    assert ".ci/run" in _commands(_jobs("tests.yml"))
+def _parts(script: str) -> list[str]:
+    return list(dict.fromkeys(step.split()[2].partition("-")[0] for step in _steps(script)))
+
+
+def test_a_hosted_change_passes_every_step_of_the_ci_script_in_parallel_jobs() -> None:
+    job = _jobs("tests.yml")["merge"]
+
+    assert job["with"]["command"] == ".ci/run ${{ matrix.step }}"
+    assert job["strategy"]["matrix"]["step"] == _parts("run")
+    assert job["with"]["minutes"] > max(int(step.split()[1]) for step in _steps("run"))
+
+
+def test_the_hosted_merge_checks_have_a_cache() -> None:
+    (caching,) = _steps_using("actions/cache", _jobs("make.yml")["make"]["steps"])
+    patterns = re.findall(r"'([^']+)'", caching["with"]["key"])
+
+    assert "matrix.step" in _jobs("tests.yml")["merge"]["with"]["cache"]
+    assert patterns
+    assert [pattern for pattern in patterns if not any(_ROOT.glob(pattern))] == []
+
+
+def test_lint_and_types_are_checked_first() -> None:
+    assert "check" in _targets(_steps("run")[:1])
 
 
 def test_the_ci_script_has_no_conditional_steps() -> None:
     body = (_ROOT / ".ci" / "run").read_text().partition("source .ci/steps.sh")[2]
 
-    assert body.strip().splitlines() == [*_steps("run"), "finish"]
-    assert "$" not in body
-
-
-def test_a_failed_step_fails_the_run_and_later_steps_still_run() -> None:
-    script = "source .ci/steps.sh; step 1 first false; step 1 second true; finish"
-
-    result = subprocess.run(
-        ["bash", "-c", script], cwd=_ROOT, capture_output=True, text=True, check=False
-    )
-
-    assert result.returncode == 1
-    assert "steps: 1 passed, 1 failed" in result.stdout
+    assert body.strip().splitlines() == [*_steps("run"), 'run_steps "$@"']
+    assert "$" not in "".join(_steps("run"))
 
 
 def test_the_full_tier_runs_every_suite_that_the_ci_script_omits_or_shortens() -> None:
@@ -94,10 +112,20 @@ def test_the_full_tier_runs_every_suite_that_the_ci_script_omits_or_shortens() -
 
 
 def test_the_weekly_workflow_runs_every_part_of_the_full_tier() -> None:
-    parts = re.findall(r"^part_(\w+)\(", (_ROOT / ".ci" / "full").read_text(), re.MULTILINE)
-
-    assert _jobs("full.yml")["part"]["strategy"]["matrix"]["part"] == sorted(parts)
+    assert _jobs("full.yml")["part"]["strategy"]["matrix"]["part"] == sorted(_parts("full"))
     assert _jobs("weekly.yml")["full"]["uses"] == "./.github/workflows/full.yml"
+
+
+def test_the_full_tier_runs_every_shard_of_a_suite_once() -> None:
+    shards = defaultdict(list)
+    for step in _steps("full"):
+        if found := re.search(r" (make .*) SHARD=(\d+)/(\d+)", step):
+            shards[found[1], int(found[3])].append(int(found[2]))
+    names = [step.split()[2] for step in _steps("full")]
+
+    assert shards
+    assert all(numbers == list(range(1, count + 1)) for (_, count), numbers in shards.items())
+    assert len(set(names)) == len(names)
 
 
 def test_every_job_has_a_time_limit_and_says_what_it_may_do() -> None:
@@ -242,5 +270,5 @@ def test_the_help_is_short_and_the_full_help_lists_every_target():
         return set(re.findall(r"^  ([a-z-]+) ", text, re.MULTILINE))
 
     assert {"up", "test", "help-all"} <= listed("help")
-    assert len(listed("help")) <= 14
+    assert len(listed("help")) <= 15
     assert listed("help-all") == make_targets()

@@ -1,4 +1,4 @@
-# Runs the parts of `make ci-full` in parallel.
+# Runs the parts of `make ci-full` in parallel. They use no caches, so that they also test a first installation.
 name: Full checks
 
 on:
@@ -17,7 +17,7 @@ jobs:
         part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, release, simulators, slow, soak, versions]
         include:
           - part: chaos
-            report: chaos
+            report: chaos-shards
           - part: conformance
             report: conformance
           - part: release

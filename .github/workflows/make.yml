@@ -14,6 +14,9 @@ on:
       report:
         description: Folder to keep for 90 days, as an artifact of that name
         type: string
+      cache:
+        description: Name of this job's cache of packages and tools. Without a name, the job starts with empty caches
+        type: string
 
 permissions:
   contents: read
@@ -28,9 +31,25 @@ jobs:
           fetch-depth: 0 # the performance gate compares with a released version
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - uses: actions/cache@v5
+        if: inputs.cache
+        with:
+          # Each tool's folder is named after its version, and mypy checks its cache against the source.
+          path: |
+            ~/.cache/pip
+            ~/.cache/rucket/tools
+            .mypy_cache
+          key: ${{ inputs.cache }}-${{ hashFiles('platform/locks/*.txt', 'platform/rucket_platform/tools/pinned.py', 'tests/clients/tools/**') }}
+          restore-keys: ${{ inputs.cache }}-
+      # pip ignores a cache that belongs to another user.
+      - run: mkdir -p ~/.cache/pip && sudo chown -R root ~/.cache/pip
+        if: inputs.cache
       - run: sudo --preserve-env env "PATH=$PATH" .ci/packages
       # As root, like .ci/run: some tests and faults mount file systems.
-      - run: sudo --preserve-env env "PATH=$PATH" ${{ inputs.command }}
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ${{ inputs.command }}
+      # The runner's user saves the cache.
+      - run: sudo chown -R "$USER" ~/.cache .
+        if: inputs.cache
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() && inputs.report }}
         with:

@@ -11,15 +11,25 @@ permissions:
   contents: read
 
 jobs:
+  # Together, these jobs run every step of .ci/run on the oldest Python.
+  merge:
+    name: ${{ matrix.step }}
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [check, quick, remaining, cost, deploy, console, load]
+    uses: ./.github/workflows/make.yml
+    with:
+      command: .ci/run ${{ matrix.step }}
+      minutes: 90
+      cache: merge-${{ matrix.step }}
+
   gate:
     name: ${{ matrix.name }}
     strategy:
       fail-fast: false
       matrix:
         include:
-          - name: merge checks, on the oldest Python
-            command: .ci/run
-            minutes: 90
           - name: the newest Python
             command: .ci/versions python
             minutes: 45
@@ -42,6 +52,7 @@ jobs:
       command: ${{ matrix.command }}
       minutes: ${{ matrix.minutes }}
       report: ${{ matrix.report }}
+      cache: ${{ matrix.name }}
 
   action:
     name: GitHub action

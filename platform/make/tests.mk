@@ -58,8 +58,8 @@ deploy-test: tools ## Test deployment with the real Pulumi engine: create, updat
 
 .PHONY: deploy-test-all
 deploy-test-all: tools ## Run all deployment tests, including the long tests, with processes and containers
-	@$(PYTEST) tests/deploy $(DEPLOYING)
-	.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/deploy -k containers $(DEPLOYING)
+	@$(PYTEST) tests/deploy $(DEPLOYING) $(SHARDING)
+	.venv/bin/python -m tests.containers.engine -- $(PYTEST) tests/deploy -k containers $(DEPLOYING) $(SHARDING)
 
 .PHONY: containers-test
 containers-test: tools ## Test the image and nodes in containers (as root, installs and starts Docker if it is missing)
@@ -102,11 +102,17 @@ endif
 .PHONY: kubernetes-test-all
 kubernetes-test-all: tools ## Run all tests on a local Kubernetes: documented commands, certificates, ingress, full volumes, stack files and chaos (as root)
 	@.venv/bin/python -m tests.kubernetes.downloads
-	.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(ARGS)
+	.venv/bin/python -m tests.kubernetes.local $(PYTEST) tests/kubernetes $(SHARDING) $(ARGS)
 
 .PHONY: kubernetes-proof
 kubernetes-proof: tools ## Measure client impact while a ten-pod cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")
 	@.venv/bin/python -m tests.kubernetes.local .venv/bin/python -m tests.kubernetes.proof $(ARGS)
+
+.PHONY: chaos-test
+chaos-test: .venv/installed ## Run one shard of the scenarios of `make chaos`: make chaos-test SHARD=2/4
+	@shard=$(or $(SHARD),1/1)
+	scenarios=$$(.venv/bin/python -m tests.support.chaos_shard $$shard)
+	.venv/bin/python -m chaos run $$scenarios --report dist/chaos-shards/$${shard%/*} $(ARGS)
 
 .PHONY: soak
 soak: .venv/installed ## Run a cluster with small disks under load for an hour, with restarts (as root): make soak ARGS="--nodes 5 --report DIR"
@@ -122,7 +128,7 @@ hosts-test: tools ## Deploy a region to three local machines over SSH, and run `
 
 .PHONY: hosts-test-all
 hosts-test-all: tools ## Run all host tests, including bad input, faults, team use and hosts without Python (also needs podman, crun, docker, jq and libfaketime)
-	@$(PYTEST) tests/hosts
+	@$(PYTEST) tests/hosts $(SHARDING)
 
 .PHONY: hosts-proof
 hosts-proof: tools ## Measure client impact while a ten-host cluster is expanded, upgraded, rebooted, damaged and partitioned (ARGS="--steps grow reboot --cut-s 60")

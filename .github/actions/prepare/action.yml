@@ -13,7 +13,7 @@ runs:
         # The newest version that any go.mod needs: this action forbids toolchain downloads.
         go-version-file: tests/clients/tools/rclone/go.mod
         cache: false
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
     # Rucket installs its pinned Helm and Pulumi only if PATH has no other version.

@@ -8,6 +8,7 @@
                   └── request_body ──────────────── receive ───┘
     server: listens, limits connections, and checks timeouts every `CHECK_INTERVAL_S`
     handshake_listener: handles the PROXY header (proxied_client) and TLS, which precede HTTP
+    unread_input: keeps a timeout from dropping a request that the event loop has not read yet
 
 Everything runs on the event loop thread, so a request needs no thread switch. The kernel reads
 request bodies directly into the buffers that the application receives.

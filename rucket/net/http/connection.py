@@ -42,6 +42,7 @@ from rucket.net.http.response_head import (
     OPEN_HEAD_FILLER,
     render_response_head,
 )
+from rucket.net.http.unread_input import has_unread_input
 from rucket.ports.asgi import (
     CIPHER_SUITE,
     IS_OVER_CONNECTION_LIMIT,
@@ -75,6 +76,10 @@ _TLS_TO_HTTP = (
     "This port serves plain HTTP, but the client sent TLS: use http://, or configure TLS."
 )
 _READ_BYTES = 64 * 1024
+_DEFERRALS_MAX = 3
+"""How many checks leave an expired connection open because its input has not been processed. The
+limit keeps a client from holding a connection with input that never becomes a request.
+"""
 _JOINED_BODY_BYTES_MAX = 16 * 1024
 """A body of up to this size is copied into the same buffer as its headers, which is cheaper than
 writing two buffers.
@@ -165,6 +170,9 @@ class Connection(asyncio.BufferedProtocol):
         self._is_body_consumed = False
         self._response: _Response | None = None
         self._deadline_s = _NEVER_S
+        self._deferral_count = 0
+        self._is_lingering = False
+        self._is_stall_overdue = False
         self._partial_since_s = _NEVER_S
         self._stalled_since_s = _NEVER_S
         self._unsent_bytes = 0
@@ -305,7 +313,7 @@ class Connection(asyncio.BufferedProtocol):
     def stop(self) -> None:
         """Closes the connection after the current request, or immediately if it is idle."""
         self._keeps_alive = False
-        if self._head is None and not self._pending:
+        if self._head is None and not self._pending and not self._has_unprocessed_input():
             self._transport.close()
 
     def abort(self) -> None:
@@ -313,20 +321,46 @@ class Connection(asyncio.BufferedProtocol):
         self._transport.abort()
 
     def check(self, now_s: float) -> None:
-        """Checks the connection's timeouts and handles any that have expired."""
+        """Checks the connection's timeouts and handles any that have expired.
+
+        The event loop runs its timers before it polls the sockets. After a delay of the loop, a
+        timeout can therefore seem to have expired although the client acted in time.
+        """
         if now_s >= self._deadline_s:
-            self._transport.abort() if self._is_closing else self._close_transport(now_s)
+            self._expire(now_s)
+        else:
+            self._deferral_count = 0
         if self._write_waiter is not None:
             unsent_bytes = self._transport.get_write_buffer_size()
             if unsent_bytes != self._unsent_bytes:
                 self._unsent_bytes, self._stalled_since_s = unsent_bytes, now_s
-            elif now_s - self._stalled_since_s > self._owner.limits.send_timeout_s:
+                self._is_stall_overdue = False
+            elif self._is_stall_overdue:  # The loop has tried to write since the previous check.
                 self._transport.abort()
+            elif now_s - self._stalled_since_s > self._owner.limits.send_timeout_s:
+                self._is_stall_overdue = True
         if self._read_waiter is not None and self._body.has_data:
             if self._partial_since_s == _NEVER_S:
                 self._partial_since_s = now_s
             elif now_s - self._partial_since_s >= PARTIAL_BUFFER_S:
                 self._wake()
+
+    def _expire(self, now_s: float) -> None:
+        if self._is_lingering and self._transport.get_write_buffer_size():
+            self._close_transport(now_s)  # The client is still reading the last response.
+        elif self._is_closing:
+            self._transport.abort()
+        elif self._deferral_count < _DEFERRALS_MAX and self._has_unprocessed_input():
+            self._deferral_count += 1
+        else:
+            self._close_transport(now_s)
+
+    def _has_unprocessed_input(self) -> bool:
+        """Whether input is waiting in the socket, or has woken a task that has not run yet."""
+        if self._read_waiter is not None and self._read_waiter.done():
+            return True
+        sock = self._transport.get_extra_info("socket")
+        return sock is not None and has_unread_input(sock.fileno())
 
     # --- requests
 
@@ -599,12 +633,13 @@ class Connection(asyncio.BufferedProtocol):
             self._close_transport(self._loop.time())
             return
         self._transport.write_eof()
+        self._is_lingering = True
         self._deadline_s = self._loop.time() + LINGER_S
         self._set_reading(enabled=True)
 
     def _close_transport(self, now_s: float) -> None:
         """Closes the transport, which first waits without a limit for unsent data to be read."""
-        self._is_closing = True
+        self._is_closing, self._is_lingering = True, False
         self._deadline_s = now_s + self._owner.limits.send_timeout_s
         self._transport.close()
 

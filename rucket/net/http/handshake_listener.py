@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.net.http.connection import LINGER_S, Connection
 from rucket.net.http.proxied_client import read_proxy_header
 from rucket.net.http.request_head import MalformedRequestError
+from rucket.net.http.unread_input import input_timeout
 from rucket.net.sockets.acceptor import Acceptor, detach_for_transport, peek_first_bytes
 
 if TYPE_CHECKING:
@@ -100,7 +101,7 @@ class HandshakeListener:
         timeout_s = self._owner.limits.head_timeout_s
         try:
             has_handshake = self.context is not None or self._proxies
-            async with asyncio.timeout(timeout_s) if has_handshake else nullcontext():
+            async with input_timeout(client, timeout_s) if has_handshake else nullcontext():
                 consumed = (
                     await self._read_proxy_header(connection, client) if self._proxies else b""
                 )

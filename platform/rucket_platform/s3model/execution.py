@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 import time
-from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
@@ -51,21 +50,26 @@ def in_parallel(functions: Sequence[Callable[[], _Value]], width: int) -> list[_
     """Call functions in daemon threads, which a server that hangs cannot keep alive."""
     if len(functions) == 1:
         return [functions[0]()]
-    futures: list[Future[_Value]] = [Future() for _ in functions]
-    pending = iter(list(zip(functions, futures, strict=True)))
+    # Futures would wake the caller after every function, which costs a thread switch each time.
+    values: dict[int, _Value] = {}
+    errors: dict[int, Exception] = {}
+    pending = iter(list(enumerate(functions)))
 
     def work() -> None:
-        for function, future in pending:
+        for number, function in pending:
             try:
-                future.set_result(function())
-            except Exception as error:  # noqa: BLE001 -- `result` raises it again
-                future.set_exception(error)
+                values[number] = function()
+            except Exception as error:  # noqa: BLE001 -- the caller raises it again
+                errors[number] = error
 
-    for _ in functions[:width]:
-        threading.Thread(target=work, daemon=True).start()
-    for future in futures:
-        future.exception()
-    return [future.result() for future in futures]
+    threads = [threading.Thread(target=work, daemon=True) for _ in functions[:width]]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[min(errors)]
+    return [values[number] for number in range(len(functions))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,7 +279,7 @@ class Execution:
             response = self.client.send(
                 self.bucket.name, call, is_repeatable=is_repeatable, deadline_s=self._deadline_s()
             )
-            is_early = one.tolerance == "probe" and self._is_unsettled(time.monotonic())
+            is_early = one.tolerance == "probe" and self._is_unsettled(response.sent_s)
             if not (
                 is_early and response.status == HTTPStatus.FORBIDDEN
             ) and not self._may_be_propagating(call, response):
@@ -284,7 +288,7 @@ class Execution:
 
     def _may_be_propagating(self, call: Call, response: Response) -> bool:
         """Return whether a recent change of the bucket may explain an unexpected response."""
-        if not self._is_unsettled(time.monotonic()) or call.flaw:
+        if not self._is_unsettled(response.sent_s) or call.flaw:
             return False
         if call.operation == "GetBucketVersioning":
             is_stale = response.fields.get("Status", "") != self.bucket.versioning

@@ -39,8 +39,7 @@ def test_a_healthy_stack_passes_and_each_fault_is_named(project):
     )
     eu, us = map(admin_of, outputs.regions)
 
-    # On a busy machine, shorter times leave checks unfinished and some operations untried.
-    code, output = verify(project, "--timeout-s", "900", "--load-s", "15")
+    code, output = verify(project, "--load-s", "15")
 
     assert code == 0, output
     assert not eu.has_buckets()

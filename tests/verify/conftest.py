@@ -4,7 +4,7 @@ import os
 import pytest
 from rich.console import Console
 
-from rucket_platform.targets.local_server import local_server
+from rucket_platform.targets.local_server import UserSpec, local_server
 from rucket_platform.tools.progress import Progress
 
 
@@ -17,9 +17,12 @@ def _without_aws_configuration(monkeypatch):
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", os.devnull)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="package")
 def target():
-    with local_server({"server": {"workers": 1}}) as server:
+    """One server for all files, so a test must not expect it to be empty."""
+    encryption = {"master_key": "5e" * 32, "customer_keys_without_tls": True}
+    settings = {"server": {"workers": 1}, "storage": {"encryption": encryption}}
+    with local_server(settings, (UserSpec("second"),)) as server:
         yield server.start()
 
 

@@ -2,10 +2,12 @@
 
 import json
 import threading
+import time
 from contextlib import closing
 
 import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
+from botocore.httpsession import URLLib3Session
 
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.clients.retries import UncertainOutcome
@@ -109,6 +111,49 @@ def test_a_race_is_judged_although_retries_hide_some_outcomes(run, hook, is_winn
     hook("after-call.s3.PutObject", hide)
 
     assert [evidence.status for evidence in run("Concurrent creates")] == [Status.PASSED]
+
+
+@pytest.mark.parametrize("is_applied", [False, True])
+def test_a_race_passes_although_a_reused_connection_closes(run, monkeypatch, is_applied):
+    send, used, closures = URLLib3Session.send, [], iter([True])
+
+    def close_once(session, request):
+        is_due = "If-None-Match" in request.headers and session in used
+        used.append(session)
+        if is_due and next(closures, False):
+            if is_applied:
+                send(session, request)
+            raise ConnectionClosedError(endpoint_url=request.url)
+        return send(session, request)
+
+    monkeypatch.setattr(URLLib3Session, "send", close_once)
+    monkeypatch.setattr("rucket_platform.clients.watched_connections.IDLE_S_MAX", 3600)
+
+    assert [evidence.status for evidence in run("Concurrent creates")] == [Status.PASSED]
+    assert next(closures, None) is None
+
+
+def test_the_cleanup_continues_for_as_long_as_it_makes_progress(region, scratch, buckets):
+    name, patience_s = scratch.bucket(region), 1.5
+    scratch.client(region.connection()).put_object(Bucket=name, Key="k")
+    remover = scratch._buckets(region.connection()).client
+    remover.meta.events.register("before-call.s3", lambda **_: time.sleep(patience_s / 4))
+
+    assert scratch.remove_all(patience_s).status is Status.PASSED
+    assert not buckets.exists(name)
+
+
+def test_the_cleanup_gives_up_on_a_deletion_that_is_refused_forever(region, scratch):
+    def refuse(**_):
+        raise ClientError({"Error": {"Code": "AccessDenied"}}, "DeleteBucket")
+
+    name, events = scratch.bucket(region), scratch._buckets(region.connection()).client.meta.events
+    events.register("before-call.s3.DeleteBucket", refuse)
+
+    evidence = scratch.remove_all(0.5)
+
+    events.unregister("before-call.s3.DeleteBucket", refuse)
+    assert (evidence.status, name in evidence.text) == (Status.UNCHECKED, True)
 
 
 def test_a_store_that_rejects_the_default_checksums_gets_a_hint(region, scratch):

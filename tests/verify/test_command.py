@@ -1,10 +1,12 @@
 """The whole command against an endpoint."""
 
 import json
+import re
 import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 
 import psutil
@@ -12,6 +14,9 @@ import pytest
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.s3 import Buckets
+from rucket_platform.clients.watchdog import Watchdog
+from rucket_platform.s3model.transport import NoResponse, Transport
+from rucket_platform.verify import time_limits
 from rucket_platform.verify.__main__ import main
 from rucket_platform.wait import wait_until
 
@@ -44,6 +49,60 @@ def test_a_server_that_never_responds_is_incomplete(capsys, tmp_path):
     assert {check["status"] for check in checks} == {"not checked", "not applicable"}
 
 
+@pytest.fixture
+def _hanging_model_requests(monkeypatch):
+    def hang(*_):
+        has_ended.wait()
+        raise NoResponse("timeout")
+
+    has_ended = threading.Event()
+    monkeypatch.setattr(Transport, "send", hang)
+    monkeypatch.setattr("rucket_platform.verify.runner.Runner.stop", lambda *_: has_ended.set())
+    yield
+    has_ended.set()
+
+
+def statuses(directory):
+    checks = json.loads((directory / "dist/verify/results.json").read_text())["checks"]
+    return {check["name"]: check["status"] for check in checks}
+
+
+def test_a_run_shows_its_progress(target, capsys):
+    assert main(["--endpoint", target.endpoint, "--only", "Conditional deletes"]) == 0
+
+    assert re.search(
+        r"behavior: done in \S+, 1 of 1 checks, \d+ responses", capsys.readouterr().err
+    )
+
+
+@pytest.mark.usefixtures("_hanging_model_requests")
+def test_a_store_that_hangs_fails_and_ends_the_run(target, monkeypatch, capsys, tmp_path):
+    def send(*arguments):
+        dog.silence_s = 0.3  # The earlier requests may take as long as they need.
+        return hang(*arguments)
+
+    dog, hang = Watchdog(), Transport.send
+    monkeypatch.setattr("rucket_platform.verify.runner.Watchdog", lambda: dog)
+    monkeypatch.setattr(Transport, "send", send)
+    only = ["--only", "Conditional deletes", "--only", "Mixed load"]
+
+    assert main(["--endpoint", target.endpoint, *only]) == 1
+
+    assert "completed no response for" in capsys.readouterr().out
+    found = statuses(tmp_path)
+    assert (found["Conditional deletes"], found["Mixed load"]) == ("failed", "not checked")
+    assert found["Temporary data"] == "passed"
+
+
+@pytest.mark.usefixtures("_hanging_model_requests")
+def test_a_protection_that_reaches_the_overall_limit_does_not_pass(target, monkeypatch, tmp_path):
+    monkeypatch.setattr(time_limits, "OVERALL_S", 0)
+
+    assert main(["--endpoint", target.endpoint, "--load-s", "1", "--only", "CORS"]) == 2
+
+    assert statuses(tmp_path)["CORS"] == "not checked"
+
+
 def test_a_wrong_key_is_incomplete_and_explained_once(target, monkeypatch, capsys):
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
 
@@ -74,7 +133,7 @@ def test_accounts_are_removed_if_the_suite_cannot_start(target, capsys, tmp_path
 
     assert "has no s3tests" in capsys.readouterr().out
     users = AdminClient(target.connection()).document("/_admin/v1/users")["users"]
-    assert [user["name"] for user in users] == ["root"]
+    assert [user["name"] for user in users] == ["root", "second"]
 
 
 @pytest.mark.slow

@@ -22,10 +22,11 @@ from rucket_platform.clients.s3 import Buckets, s3_client
 from rucket_platform.s3model import scripts, signing, ways
 from rucket_platform.s3model.campaign import Campaign
 from rucket_platform.s3model.client import Client
-from rucket_platform.s3model.model.exchange import Response
+from rucket_platform.s3model.model.exchange import Call, Response
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.random_programs import random_program
 from rucket_platform.s3model.steps import Audit, Program, step
+from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.verify import s3_checks
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner
@@ -283,6 +284,42 @@ def test_a_conditional_write_that_is_applied_despite_an_error_is_not_a_differenc
     assert next(failures, None) is None
 
 
+@pytest.mark.parametrize(("idle_s", "counts"), [(30, {}), (0, {"LostResponse": 1})])
+def test_a_lost_response_is_reported_unless_its_connection_was_idle(
+    campaign, monkeypatch, idle_s, counts
+):
+    send, losses = Transport.send, iter([NoResponse("the connection failed", idle_s)])
+
+    def lose_once(*arguments):
+        if loss := next(losses, None):
+            raise loss
+        return send(*arguments)
+
+    monkeypatch.setattr(Transport, "send", lose_once)
+
+    outcome = campaign.run([Program([ways.put("k", IfNoneMatch="*"), ways.get("k")])])
+
+    assert (outcome.findings, outcome.obstacles) == ({}, [])
+    assert campaign.client._retries.counts == counts
+
+
+def test_a_response_that_is_read_late_does_not_set_the_clock_back(campaign, monkeypatch):
+    def late(*arguments):
+        reply = send(*arguments)
+        reply.headers["date"] = "Mon, 01 Jan 2001 00:00:00 GMT"
+        return reply
+
+    client, send, call = campaign.client, Transport.send, Call("ListBuckets", {})
+    client.send("any", call, is_repeatable=True, deadline_s=math.inf)
+    before = client.now()
+    monkeypatch.setattr("rucket_platform.s3model.client._CLOCK_READING_S_MAX", 0)
+    monkeypatch.setattr(Transport, "send", late)
+
+    client.send("any", call, is_repeatable=True, deadline_s=math.inf)
+
+    assert client.now() >= before
+
+
 def test_a_run_that_is_out_of_time_does_not_pass(run):
     budget = itertools.chain([60] * 5, itertools.repeat(0))
 
@@ -331,7 +368,7 @@ def test_all_checks_stay_within_their_prefix_of_a_versioned_bucket(run, target, 
 
 def test_a_long_program_shrinks_to_a_write_and_a_read(campaign, plant):
     plant(alters("ListObjectsV2", zero_sizes))
-    writes = [ways.put(f"k{n}", 5000, via="streamed", **ways.PROPERTIES) for n in range(6)]
+    writes = [ways.put(f"k{n}", 5000, via="streamed", CacheControl="no-cache") for n in range(3)]
     program = Program([*writes, ways.copy("copy", "k1"), ways.delete("k2"), Audit()])
     found = campaign.run([program]).findings["list-fields/ListObjectsV2"]
 
@@ -450,13 +487,15 @@ def test_an_interrupted_exploration_removes_a_write_that_was_in_flight(
     monkeypatch.setattr(exploration, "remove_prefix", lambda *at: remove(*at) or is_cleaned.set())
     arguments = ["explore", "--endpoint", target.endpoint, "--report", str(tmp_path / "report")]
     with closing(s3_client(target.connection())) as client:
-        client.create_bucket(Bucket="mine")
-        client.put_bucket_versioning(Bucket="mine", VersioningConfiguration={"Status": "Enabled"})
-        client.put_object(Bucket="mine", Key="k", Body=b"precious")
+        client.create_bucket(Bucket="explored")
+        client.put_bucket_versioning(
+            Bucket="explored", VersioningConfiguration={"Status": "Enabled"}
+        )
+        client.put_object(Bucket="explored", Key="k", Body=b"precious")
         monkeypatch.setattr(exploration, "_PROGRAMS_PER_ROUND", 3)
 
-        assert conformance([*arguments, "--random-only", "--seed=1", "--bucket=mine"]) == 130
+        assert conformance([*arguments, "--random-only", "--seed=1", "--bucket=explored"]) == 130
 
         assert is_written.wait(60)
-        left = client.list_object_versions(Bucket="mine")
+        left = client.list_object_versions(Bucket="explored")
     assert [one["Key"] for one in left["Versions"]] == ["k"]

@@ -23,20 +23,11 @@ from rucket_platform.s3model.protections import protected
 from rucket_platform.s3model.random_programs import random_protected_program
 from rucket_platform.s3model.steps import Needs, elsewhere, from_elsewhere, step
 from rucket_platform.targets.cleanup import StillLocked, unprotect
-from rucket_platform.targets.local_server import UserSpec, local_server
 from rucket_platform.verify.results import Status
 from rucket_platform.verify.runner import Runner
 from rucket_platform.verify.s3_checks import S3Checks
 from rucket_platform.verify.scratch import Scratch
 from rucket_platform.verify.subject import Region, Subject
-
-
-@pytest.fixture(scope="module")
-def target():
-    encryption = {"master_key": "5e" * 32, "customer_keys_without_tls": True}
-    settings = {"server": {"workers": 1}, "storage": {"encryption": encryption}}
-    with local_server(settings, (UserSpec("second"),)) as server:
-        yield server.start()
 
 
 @pytest.fixture(autouse=True)
@@ -414,7 +405,7 @@ def test_the_cleanup_removes_what_it_can_and_says_until_when_the_rest_is_locked(
         Bucket=locked, Key="k", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=until
     )
 
-    evidence = scratch.remove_all(20)
+    evidence = scratch.remove_all(5)
 
     assert evidence.status is Status.UNCHECKED
     assert f"{locked}: it has versions that are locked until {until:%F %T} UTC" in evidence.text

@@ -1,8 +1,8 @@
 """Classifies the errors of a store, and retries those that a healthy store may return.
 
 Cloudflare R2 responds with 429 to concurrent writes of one key, Amazon S3 responds with 503 while
-it scales a prefix, and Backblaze documents occasional 500 responses. A lost connection is never
-retried, because that would hide a fault.
+it scales a prefix, and Backblaze documents occasional 500 responses. This module never retries a
+lost connection, because that could hide a fault. See `watched_connections` for the exceptions.
 """
 
 from __future__ import annotations
@@ -19,6 +19,10 @@ from rucket_platform.errors import PlatformError
 if TYPE_CHECKING:
     from botocore.exceptions import ClientError
 
+IDLE_S_MAX = 4.0
+"""An idle connection is replaced before the usual keep-alive timeouts can race with a request."""
+
+_KEEP_ALIVE_S_MIN = 1.0
 _THROTTLING_CODES = frozenset(
     {
         "SlowDown",
@@ -119,6 +123,15 @@ class Retries:
         with self._lock:
             self._counts[code] += count
 
+    def add_loss(self, *, idle_s: float = 0, is_timeout: bool = False) -> None:
+        """Count a request without a response, unless the server has closed an idle connection.
+
+        Args:
+            idle_s: How long the request's connection had been idle.
+        """
+        if is_timeout or idle_s < _KEEP_ALIVE_S_MIN:
+            self.add("Timeout" if is_timeout else "LostResponse")
+
     def pause_s(self, attempt: int, status: int, code: str, retry_after: str = "") -> float | None:
         """Return the pause before the next attempt, or None if the response is final.
 
@@ -148,8 +161,13 @@ class Retries:
         status, code = response[0].status_code, response[1].get("Error", {}).get("Code") or ""
         pause_s = self.pause_s(attempts, status, code, response[0].headers.get("Retry-After", ""))
         if pause_s is not None and may_have_applied(status, code):
-            request_dict["context"][_UNCERTAIN] = request_dict["method"] not in {"GET", "HEAD"}
+            mark_uncertain(request_dict)
         return pause_s
+
+
+def mark_uncertain(request_dict: dict[str, Any]) -> None:
+    """Note that an attempt of a boto3 request may have taken effect, before it is repeated."""
+    request_dict["context"][_UNCERTAIN] = request_dict["method"] not in {"GET", "HEAD"}
 
 
 def _check_certainty(http_response: Any, model: Any, context: dict[str, Any], **_: object) -> None:
@@ -157,6 +175,6 @@ def _check_certainty(http_response: Any, model: Any, context: dict[str, Any], **
     # The error code of a bucket request shows what an earlier attempt has done.
     if context.get(_UNCERTAIN) and status in _CONFLICTS and not model.name.endswith("Bucket"):
         raise UncertainOutcome(
-            f"{model.name} failed with a server error, and its retry returned {status}. The first "
-            "attempt may have taken effect. Run the command again."
+            f"{model.name} got a server error or no response, and its retry returned {status}. "
+            "The first attempt may have taken effect. Run the command again."
         )

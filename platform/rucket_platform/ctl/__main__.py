@@ -34,7 +34,7 @@ _HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos
 _COMMANDS = {
     "init": "create a Pulumi project from a template",
     **_STACK_COMMANDS,
-    "verify": "check a stack or an endpoint within three minutes",
+    "verify": "check that a stack or an endpoint works correctly",
     "image": "build the container image",
     "tools": "find or install Pulumi, and print its path",
     "path": "print the path of a packaged file, such as the Helm chart",

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
-from functools import cache
+from functools import cache, partial
 from http import HTTPStatus
 from itertools import cycle
 from typing import TYPE_CHECKING, Any
@@ -27,6 +27,7 @@ from botocore.serialize import create_serializer
 from botocore.session import Session
 
 from rucket_platform.clients.retries import may_have_applied
+from rucket_platform.clients.watchdog import Watchdog
 from rucket_platform.s3model import signing
 from rucket_platform.s3model.means import Means
 from rucket_platform.s3model.model.content import checksum_of
@@ -45,6 +46,9 @@ ENCODED_LISTINGS = frozenset({"ListObjects", "ListObjectsV2", "ListObjectVersion
 _CONNECTION_COUNT = 16
 _TIMEOUT_S = 20
 _LOST_RESPONSES_MAX = 2
+# After a longer pause of this process, the store may rightly refuse a signature as too old.
+_PAUSE_S_MAX = 300
+_CLOCK_READING_S_MAX = 2
 _ENCODED_FIELDS = frozenset(
     "Key Prefix Delimiter StartAfter Marker NextMarker KeyMarker NextKeyMarker".split()
 )
@@ -104,6 +108,7 @@ class Client:
         retries: Retries,
         stopping: threading.Event,
         means: Means | None = None,
+        watchdog: Watchdog | None = None,
     ) -> None:
         self.endpoints = [one.endpoint for one in connections]
         self.means = means or Means()
@@ -111,7 +116,11 @@ class Client:
         self.is_amazon = False
         self._retries = retries
         self._stopping = stopping
-        self._sessions = [(one, Transport(one, _TIMEOUT_S)) for one in connections]
+        self._watchdog = watchdog = watchdog or Watchdog()
+        self._sessions = [
+            (one, Transport(one, _TIMEOUT_S, partial(watchdog.note_progress, one.endpoint)))
+            for one in connections
+        ]
         self._turns = cycle(self._sessions)
         self._slots = _Slots(_CONNECTION_COUNT)
         self._service = _service()
@@ -119,11 +128,11 @@ class Client:
         factory = ResponseParserFactory()
         factory.set_parser_defaults(timestamp_parser=_parse_time)
         self._parser: Any = factory.create_parser("rest-xml")
-        self._clock_offset = timedelta()
+        self._clock_offset: timedelta | None = None
 
     def now(self) -> datetime:
         """Return the server's time, as its latest response implies it."""
-        return datetime.now(UTC) + self._clock_offset
+        return datetime.now(UTC) + (self._clock_offset or timedelta())
 
     def stop(self) -> None:
         """Send no more requests, and wait until those in flight have ended or timed out."""
@@ -147,9 +156,10 @@ class Client:
             with self._slots:
                 if self._stopping.is_set() or time.monotonic() >= deadline_s:
                     raise Stopped
+                attempted_s = time.monotonic()
                 response = self._attempt(bucket, call)
             status, code = response.status, response.code
-            lost_count += not status
+            lost_count += not status and not self._watchdog.longest_pause_s(attempted_s)
             is_uncertain = not status or may_have_applied(status, code)
             if call.flaw == "cut-off" or (is_uncertain and not is_repeatable):
                 break
@@ -167,12 +177,19 @@ class Client:
     def _attempt(self, bucket: str, call: Call) -> Response:
         connection, session = next(self._turns)
         operation = self._service.operation_model(call.boto3_operation)
+        started_s = time.monotonic()
         request = self._request(connection, bucket, call, operation)
         try:
-            status, headers, body = session.send(request)
+            with self._watchdog.request(connection.endpoint):
+                status, headers, body = session.send(request)
         except NoResponse as error:
             problem = str(error)[:200]
+            if call.flaw != "cut-off" and not self._watchdog.longest_pause_s(started_s):
+                self._retries.add_loss(idle_s=error.idle_s, is_timeout=problem == "timeout")
             return Response(0, problem=re.sub(r"\?\S*", "", problem))  # A query may hold a token.
+        duration_s = time.monotonic() - started_s
+        if duration_s > _PAUSE_S_MAX and self._watchdog.longest_pause_s(started_s):
+            return Response(0, problem="this process was paused during the request")
         length = headers.get("content-length")
         has_body = request.method != "HEAD" and status not in {204, 304}
         if has_body and length not in {None, str(len(body))}:
@@ -181,7 +198,9 @@ class Client:
         server_time = None
         with suppress(KeyError, ValueError):
             server_time = _parse_time(headers["date"])
-            self._clock_offset = server_time - datetime.now(UTC)
+            # A response that was read late would set the clock back.
+            if duration_s < _CLOCK_READING_S_MAX or self._clock_offset is None:
+                self._clock_offset = server_time - datetime.now(UTC)
         fields, problem = {}, ""
         # A copy or a completion reports a late error in the body of a 200 response.
         if (

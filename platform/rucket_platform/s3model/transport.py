@@ -9,20 +9,65 @@ from __future__ import annotations
 import select
 import socket
 import threading
+import time
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, IncompleteRead
+from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.clients.outbound_proxy import connect_through, proxy_headers
+from rucket_platform.clients.retries import IDLE_S_MAX
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket_platform.clients.connection import Connection
+
+_PIECE_BYTES = 128 * 1024
+_BLOCKED_S = 0.1
 
 
 class NoResponse(Exception):
-    """No complete response arrived. The message is "timeout", or it names another cause."""
+    """No complete response arrived. The message is "timeout", or it names another cause.
+
+    Attributes:
+        idle_s: How long the connection had been idle, if the server closed it without a response.
+    """
+
+    def __init__(self, problem: str, idle_s: float = 0) -> None:
+        super().__init__(problem)
+        self.idle_s = idle_s
+
+
+class _Link(HTTPConnection):
+    """A connection that transfers large bodies in pieces, so that a slow link shows progress."""
+
+    def __init__(self, host: str, port: int, on_progress: Callable[[], None]) -> None:
+        super().__init__(host, port)
+        self.used_s: float | None = None
+        self._on_progress = on_progress
+
+    def send(self, data: Any) -> None:
+        if not isinstance(data, bytes) or len(data) <= _PIECE_BYTES:
+            super().send(data)
+            return
+        for start in range(0, len(data), _PIECE_BYTES):
+            started_s = time.monotonic()
+            super().send(memoryview(data)[start : start + _PIECE_BYTES])
+            # The kernel accepts the first pieces at once, even if the server hangs.
+            if time.monotonic() - started_s > _BLOCKED_S:
+                self._on_progress()
+
+    def read_body(self, response: HTTPResponse) -> bytes:
+        pieces = []
+        while (response.length or 0) > _PIECE_BYTES and (piece := response.read(_PIECE_BYTES)):
+            pieces.append(piece)
+            self._on_progress()
+        body = b"".join([*pieces, response.read()])
+        if response.length:
+            raise IncompleteRead(body)
+        return body
 
 
 class Reply(NamedTuple):
@@ -38,9 +83,16 @@ class Transport:
 
     Args:
         timeout_s: The longest time that connecting, sending or a pause of the response may take.
+        on_progress: Called during the transfer of a large body.
     """
 
-    def __init__(self, connection: Connection, timeout_s: float) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        timeout_s: float,
+        on_progress: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_progress = on_progress
         self._connection = connection
         self._timeout_s = timeout_s
         self._url = urlsplit(connection.endpoint)
@@ -50,7 +102,7 @@ class Transport:
         self._headers = {"user-agent": "rucket-verify"}
         if connection.proxy and self._is_forwarded:
             self._headers |= proxy_headers(connection.proxy)
-        self._idle: list[HTTPConnection] = []
+        self._idle: list[_Link] = []
         self._is_closed = False
         self._lock = threading.Lock()
 
@@ -72,6 +124,7 @@ class Transport:
         except OSError as error:
             raise NoResponse(f"cannot connect to {self._origin}: {error}") from error
         is_reusable = False
+        idle_s = 0 if link.used_s is None else time.monotonic() - link.used_s
         try:
             reply = self._exchange(link, request)
             # MinIO closes the connection without notice after it has refused an upload.
@@ -84,17 +137,20 @@ class Transport:
         except ValueError as error:
             # Its message may quote a header with a session token.
             raise NoResponse("the request could not be sent completely") from error
-        except (OSError, HTTPException) as error:
+        except OSError as error:
+            raise NoResponse(f"the connection failed: {error}", idle_s) from error
+        except HTTPException as error:
             raise NoResponse(f"the connection failed: {error}") from error
         finally:
             with self._lock:
                 if is_reusable and not self._is_closed:
+                    link.used_s = time.monotonic()
                     self._idle.append(link)
                 else:
                     link.close()
         return reply
 
-    def _reuse(self) -> HTTPConnection | None:
+    def _reuse(self) -> _Link | None:
         while True:
             with self._lock:
                 if not self._idle:
@@ -102,11 +158,12 @@ class Transport:
                 link = self._idle.pop()
             poll = select.poll()
             poll.register(link.sock, select.POLLIN)
-            if not poll.poll(0):
+            # Input means that the server has closed the connection, or has sent surplus bytes.
+            if time.monotonic() - (link.used_s or 0) < IDLE_S_MAX and not poll.poll(0):
                 return link
-            link.close()  # The server has closed the connection, or has sent surplus bytes.
+            link.close()
 
-    def _connect(self) -> HTTPConnection:
+    def _connect(self) -> _Link:
         host, port = self._url.hostname or "", self._url.port or (443 if self._has_tls else 80)
         if proxy := self._connection.proxy:
             opened = connect_through(proxy, self._origin, self._timeout_s)
@@ -120,11 +177,11 @@ class Transport:
         except OSError:
             opened.close()
             raise
-        link = HTTPConnection(host, port)
+        link = _Link(host, port, self._on_progress)
         link.sock = opened
         return link
 
-    def _exchange(self, link: HTTPConnection, request: Any) -> Reply:
+    def _exchange(self, link: _Link, request: Any) -> Reply:
         path = request.url.partition("://")[2].partition("/")[2]
         target = f"{self._origin if self._is_forwarded else ''}/{path}"
         headers = {"host": self._url.netloc, **self._headers, **request.headers}
@@ -136,7 +193,7 @@ class Transport:
         except OSError:
             is_sent = False  # The server may have sent an error before it closed the connection.
         with link.getresponse() as response:
-            body = response.read()
+            body = link.read_body(response)
         if not is_sent:
             link.close()
         found: dict[str, str] = {}

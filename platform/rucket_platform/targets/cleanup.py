@@ -19,7 +19,7 @@ from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError, ResourceRefused, ServerUnreachable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from mypy_boto3_s3.client import S3Client
 
@@ -118,7 +118,9 @@ def remove_protected_bucket(
     remove_bucket(connection, bucket, progress)
 
 
-def remove_prefix(connection: Connection, bucket: str, prefix: str) -> Remainder | None:
+def remove_prefix(
+    connection: Connection, bucket: str, prefix: str, on_response: Callable[[], None] = lambda: None
+) -> Remainder | None:
     """Delete a run's prefix from a bucket that belongs to the user."""
     assert prefix, "an empty prefix would select the user's own objects"
     place, remainder = f"s3://{bucket}/{prefix}", None
@@ -127,6 +129,7 @@ def remove_prefix(connection: Connection, bucket: str, prefix: str) -> Remainder
         closing(s3_client(connection, attempt_count_max=_ATTEMPTS_MAX)) as client,
     ):
         Retries().attach(client)
+        client.meta.events.register("after-call.s3", lambda **_: on_response())
         try:
             empty_bucket(client, bucket, prefix)
         except (BotoCoreError, ClientError, PlatformError) as error:

@@ -1,8 +1,9 @@
-"""`rucketctl verify`: checks a deployment within a time limit, without disturbing it.
+"""`rucketctl verify`: checks a deployment without disturbing it.
 
 subject       the regions and nodes to verify
-plan          which checks run, in which order, and for how long
-runner        runs checks concurrently until a deadline
+plan          which checks run, and in which order
+time_limits   how long each phase may take
+runner        runs checks concurrently, until a deadline or until the store is unresponsive
 requirements  which checks the user selects, requires or accepts
 scratch       creates temporary buckets, prefixes and accounts, and removes them
 existing_bucket    confines a run to one prefix of the user's bucket

@@ -1,4 +1,4 @@
-"""Check a stack or any S3 endpoint within three minutes. This is safe to run in production."""
+"""Check a stack or any S3 endpoint. This is safe to run in production."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
+from rucket_platform.clients.watchdog import Watchdog
 from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.errors import ReportError, TargetError
 from rucket_platform.invocation import harness_command
@@ -22,13 +23,14 @@ from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.selection import endpoint_target
 from rucket_platform.tools.progress import Progress
 from rucket_platform.verify.kit_checks import Suite, cached_suite
-from rucket_platform.verify.plan import READING_SHARE, Options, Verification
+from rucket_platform.verify.plan import Options, Verification
 from rucket_platform.verify.protection_options import add_protection_options, means_of
 from rucket_platform.verify.report import Run, report_files, summary_lines
 from rucket_platform.verify.requirements import Requirements, read_requirements
 from rucket_platform.verify.results import exit_code
 from rucket_platform.verify.runner import in_background
 from rucket_platform.verify.subject import Region, Subject, read_stack
+from rucket_platform.verify.time_limits import time_limits
 
 if TYPE_CHECKING:
     from rucket_platform.verify.results import Result
@@ -54,14 +56,7 @@ def _verify(given: argparse.Namespace) -> int:
     check_folder(given.report, [given.requirements])
     progress = Progress(Console(stderr=True))
     options = _options(given)
-    reading_s = READING_SHARE * options.timeout_s
-    try:
-        subject = in_background(lambda: _subject(given, progress)).result(reading_s)
-    except TimeoutError:
-        source = "the stack's state" if given.endpoint is None else "the credentials"
-        raise TargetError(
-            f"reading {source} took over {reading_s:.0f} s. Check the source, or raise --timeout-s."
-        ) from None
+    subject = _read_subject(given, progress)
     if given.full:
         options = replace(options, suite=Suite(given.suite or cached_suite(), given.every or 1))
     verification = Verification(subject, options, progress)
@@ -120,11 +115,25 @@ def _check_options(given: argparse.Namespace) -> None:
         raise TargetError("--suite and --every need --full")
     if given.endpoint is None and given.s3_region:
         raise TargetError("--s3-region needs --endpoint, because a stack declares its regions")
-    if not 6 * given.load_s <= given.timeout_s <= _TIMEOUT_S_MAX:
+    if 6 * given.load_s > _TIMEOUT_S_MAX:
+        raise TargetError(f"--load-s must be at most {_TIMEOUT_S_MAX // 6}")
+    if given.timeout_s is not None and not 6 * given.load_s <= given.timeout_s <= _TIMEOUT_S_MAX:
         raise TargetError(
             f"--timeout-s must be between {6 * given.load_s} (six times --load-s) "
             f"and {_TIMEOUT_S_MAX}"
         )
+
+
+def _read_subject(given: argparse.Namespace, progress: Progress) -> Subject:
+    limit_s, watchdog = time_limits(given.timeout_s, given.load_s).reading_s, Watchdog()
+    clock = watchdog.now_s if given.timeout_s is None else time.monotonic
+    deadline_s, reading = clock() + limit_s, in_background(lambda: _subject(given, progress))
+    watchdog.wait([reading], lambda: clock() >= deadline_s)
+    if not reading.done():
+        source = "the stack's state" if given.endpoint is None else "the credentials"
+        advice = "" if given.timeout_s is None else ", or raise --timeout-s"
+        raise TargetError(f"reading {source} took over {limit_s:.0f} s. Check the source{advice}.")
+    return reading.result()
 
 
 def _subject(given: argparse.Namespace, progress: Progress) -> Subject:
@@ -190,9 +199,15 @@ def _parser() -> argparse.ArgumentParser:
         default=Path("dist/verify"),
         help="folder for the HTML, JSON and JUnit reports (default: %(default)s)",
     )
+    parser.add_argument(
+        "--timeout-s",
+        metavar="N",
+        type=positive_int,
+        help="time limit without s3-tests, which may leave checks unfinished (default: run every "
+        "check to its end, for up to an hour)",
+    )
     defaults = Options()
     for flag, default, meaning in (
-        ("--timeout-s", defaults.timeout_s, "time limit, with cleanup but without s3-tests"),
         ("--load-s", defaults.load_s, "duration of the load"),
         ("--certificate-days", defaults.certificate_days, "fail if a certificate expires sooner"),
     ):

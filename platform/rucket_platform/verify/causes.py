@@ -104,7 +104,8 @@ def _unfinished(results: Sequence[Result]) -> Iterator[Cause]:
         return
     statuses = (one.status for one in unfinished if not _is_explained_by_differences(one))
     status = min(statuses, key=lambda one: one.rank, default=Status.WARNING)
-    text = f"The time ran out for {_some(one.title for one in unfinished)}. Raise --timeout-s."
+    text = f"The time ran out for {_some(one.title for one in unfinished)}. "
+    text += "Raise --timeout-s, or omit it to allow an hour."
     if status is Status.FAILED:
         text += " The requirements file requires an unfinished check to pass."
     title = f"{len(unfinished)} unfinished check{'s' * (len(unfinished) > 1)}"

@@ -7,8 +7,10 @@ import os
 import subprocess
 import sys
 import tempfile
+import threading
+import time
 import tomllib
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,21 +24,28 @@ from rucket_platform.errors import TargetError
 from rucket_platform.reports.content import Table
 from rucket_platform.resources import resource
 from rucket_platform.verify.results import CheckEnded, Evidence, Status
+from rucket_platform.verify.runner import in_background
 
 if TYPE_CHECKING:
-    import threading
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from rucket_platform.targets.target import Account
-    from rucket_platform.verify.scratch import Scratch
+    from rucket_platform.verify.scratch import Scratch, Space
     from rucket_platform.verify.subject import Region
 
 _RUCKETCTL = (sys.executable, "-P", "-m", "rucket_platform.ctl")
 _LOAD = (
     *("--mix", "get=5,put=2,head=1,list=1,create=1,delete=1", "--size", "64KiB"),
-    *("--objects", "48", "--rate", "40", "--workers", "1"),
-    *("--timeout-s", "10", "--read-back-s", "10", "--retry"),
+    *("--objects", "48", "--workers", "1"),
+    *("--timeout-s", "10", "--read-back-s", "120", "--retry"),
 )
+_RATE = 40
+# A machine that is short of CPU time sends the same requests again, over a longer time.
+_SLOWDOWNS = (1, 2, 4)
+_WAITING_SHARE_MAX, _BUSY_SHARE_MAX, _LOST_S_MAX = 0.05, 0.85, 1.0
+_QUEUE_ERRORS = frozenset({"NotSent", "Unfinished"})
+_OVERTIME_S = 300
+_PROBE_INTERVAL_S = 5
 _FIGURES = {
     "requests": "Requests",
     "errors": "Errors",
@@ -81,9 +90,38 @@ def check_load(
     region: Region, scratch: Scratch, stopping: threading.Event, duration_s: int
 ) -> Evidence:
     """Send a light load through all responding nodes, and verify every read."""
-    connection = region.connection()
-    arguments = ["load", "run", "mixed", *_LOAD, f"--duration-s={duration_s}"]
-    space = scratch.space(region)
+    space, watchdog = scratch.space(region), scratch.watchdog
+    text = "This machine had too little CPU time to measure the store, even at a lower rate."
+    evidence = Evidence(text, Status.UNCHECKED)
+    for slowdown in _SLOWDOWNS:
+        started_s, running_s = time.monotonic(), watchdog.now_s()
+        results: dict[str, Any] | None = None
+        try:
+            results = _run_load(region, scratch, space, stopping, duration_s, slowdown)
+            evidence = _judge_load(results, scratch, duration_s * slowdown)
+        except CheckEnded as ended:
+            evidence = ended.evidence
+        lost_s = (time.monotonic() - started_s) - (watchdog.now_s() - running_s)
+        was_paused = bool(watchdog.longest_pause_s(started_s))
+        is_starved = lost_s > _LOST_S_MAX or was_paused or _was_worker_starved(results)
+        if evidence.status is Status.PASSED or stopping.is_set():
+            return evidence
+        if not (is_starved and _is_only_late(results, was_paused=was_paused)):
+            return evidence
+    return replace(evidence, text=f"{text} {evidence.text}", status=Status.UNCHECKED)
+
+
+def _run_load(
+    region: Region,
+    scratch: Scratch,
+    space: Space,
+    stopping: threading.Event,
+    duration_s: int,
+    slowdown: int,
+) -> dict[str, Any]:
+    connection, duration_s = region.connection(), duration_s * slowdown
+    arguments = ["load", "run", "mixed", *_LOAD]
+    arguments += [f"--duration-s={duration_s}", f"--rate={_RATE / slowdown}"]
     arguments += [f"--bucket={space.bucket}", f"--endpoint={','.join(region.responding)}"]
     arguments += [f"--prefix={space.prefix}"] if space.prefix else []
     credentials = {
@@ -91,7 +129,35 @@ def check_load(
         "AWS_SECRET_ACCESS_KEY": connection.secret_access_key,
         "AWS_SESSION_TOKEN": connection.session_token or "",
     }
-    results, _ = _run(arguments, region, credentials, stopping)
+    deadline_s = scratch.watchdog.now_s() + duration_s + _OVERTIME_S
+
+    def require_time() -> None:
+        if scratch.watchdog.now_s() >= deadline_s:
+            text = f"The load test was still running {_OVERTIME_S} s after its planned end."
+            raise CheckEnded(text, Status.UNCHECKED)
+
+    with _probing(scratch.client(connection), space):
+        return _run(arguments, region, credentials, stopping, require_time)[0]
+
+
+@contextmanager
+def _probing(client: Any, space: Space) -> Iterator[None]:
+    """Send occasional requests, because the watchdog cannot see those of a child process."""
+    has_ended = threading.Event()
+
+    def probe() -> None:
+        while not has_ended.wait(_PROBE_INTERVAL_S):
+            with suppress(Exception):  # The load test reports the errors of the store.
+                client.list_objects_v2(Bucket=space.bucket, Prefix=space.prefix, MaxKeys=1)
+
+    in_background(probe)
+    try:
+        yield
+    finally:
+        has_ended.set()
+
+
+def _judge_load(results: Mapping[str, Any], scratch: Scratch, duration_s: int) -> Evidence:
     verdict, figures = results["verdict"], results["figures"]
     rows = tuple((name, *(row.get(key) for key in _FIGURES)) for name, row in figures.items())
     table = Table("", ("Operation", *_FIGURES.values()), rows) if rows else None
@@ -106,6 +172,9 @@ def check_load(
         status = Status.FAILED if has_failed else Status.UNCHECKED
         problems = "; ".join(verdict["problems"][:5]) or verdict["summary"]
         return Evidence(f"The load test reported: {problems}", status, table=table)
+    if unread_count := results["recording"]["unread_count"]:
+        text = f"The time ran out before {unread_count:,} objects of the load were read back."
+        return Evidence(text, Status.UNCHECKED, table=table)
     total = figures["total"]
     return Evidence(
         f"{total['requests']:,} requests in {duration_s} s had no error, stall or wrong data.",
@@ -118,8 +187,29 @@ def _is_throttled(results: Mapping[str, Any], throttling_codes: set[str]) -> boo
     """Return whether throttling, and the queue that it causes, explains all problems of a load."""
     if not throttling_codes or results["wrong_features"] or results["gone"]:
         return False
-    codes = {code for row in results["recording"]["by_second"] for code, _ in row[3]}
-    return codes <= throttling_codes | {"NotSent", "Unfinished"}
+    return _error_codes(results) <= throttling_codes | _QUEUE_ERRORS
+
+
+def _is_only_late(results: Mapping[str, Any] | None, *, was_paused: bool) -> bool:
+    """Return whether a lack of CPU time can explain all problems of a load."""
+    if results is None:
+        return True
+    if results["wrong_features"] or results["gone"] or results["recording"]["wrong_bytes"]:
+        return False
+    # A server closes the connection of a client that pauses during a request.
+    closures = {"LostResponse", "TruncatedBody"} if was_paused else set()
+    return _error_codes(results) <= _QUEUE_ERRORS | {"Timeout"} | closures
+
+
+def _was_worker_starved(results: Mapping[str, Any] | None) -> bool:
+    return results is not None and any(
+        waiting_s > _WAITING_SHARE_MAX * elapsed_s or cpu_s > _BUSY_SHARE_MAX * elapsed_s
+        for elapsed_s, cpu_s, waiting_s in results["recording"]["workers"]
+    )
+
+
+def _error_codes(results: Mapping[str, Any]) -> set[str]:
+    return {code for row in results["recording"]["by_second"] for code, _ in row[3]}
 
 
 def check_conformance(
@@ -182,7 +272,11 @@ def _users_entry(account: Account) -> str:
 
 
 def _run(
-    arguments: list[str], region: Region, credentials: dict[str, str], stopping: threading.Event
+    arguments: list[str],
+    region: Region,
+    credentials: dict[str, str],
+    stopping: threading.Event,
+    on_poll: Callable[[], None] = lambda: None,
 ) -> tuple[dict[str, Any], bytes]:
     """Run a harness with only the given credentials, and return its results and its page."""
     with tempfile.TemporaryDirectory(prefix="rucket-verify-") as directory:
@@ -214,7 +308,7 @@ def _run(
             ) as process,
         ):
             while process.poll() is None and not stopping.wait(0.1):
-                pass
+                on_poll()
         if not (report / "results.json").exists():
             reason = log.read_text("utf-8", "replace").rpartition("error: ")[2].strip()[-600:]
             raise CheckEnded(

@@ -68,7 +68,8 @@ def check_node(region: Region, name: str, scratch: Scratch) -> Evidence:
     health = probe(url, timeout_s=_PROBE_TIMEOUT_S, proxy=connection.proxy)
     require(health is Health.READY, f"Node {name} at {url} is {health}. Check the node's log.")
     scratch.client(connection).list_buckets()
-    region.responding.append(url)
+    if url not in region.responding:  # The check is repeated after a pause of this process.
+        region.responding.append(url)
     admin = AdminClient(connection)
     product = f"Rucket {admin.info().version}"
     region.target = replace(region.target, product=region.target.product or product)

@@ -1,7 +1,8 @@
-"""Selects the checks for a deployment, and divides the time limit among them."""
+"""Selects the checks for a deployment, and runs them in phases."""
 
 from __future__ import annotations
 
+import math
 import time
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,6 +21,7 @@ from rucket_platform.verify.results import Area, Evidence, Result, Status
 from rucket_platform.verify.runner import Check, Runner
 from rucket_platform.verify.s3_checks import Limits, S3Checks
 from rucket_platform.verify.scratch import Scratch
+from rucket_platform.verify.time_limits import time_limits
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -28,17 +30,8 @@ if TYPE_CHECKING:
     from rucket_platform.tools.progress import Progress
     from rucket_platform.verify.subject import Subject
 
-# Shares of the time limit. The remainder is for starting Python and writing the report.
-READING_SHARE = 0.25
-_ACCESS_SHARE = 0.12
-_PROTECTION_SHARE = 0.33
-_BEHAVIOR_SHARE = 0.5
-_MODEL_SHARE = 0.62  # The protections and the behavior together.
-_CONVERGENCE_SHARE = 1 / 6
-_CHECKS_END_SHARE = 0.78
-_MARGIN_SHARE = 0.04
-_STOP_SHARE = 0.03
-_CLEANUP_SHARE = 0.13
+# An unresponsive store is unlikely to recover during the cleanup.
+_SILENT_CLEANUP_IDLE_S = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,10 +39,11 @@ class Options:
     """The settings of a run. With `suite`, s3-tests runs last and has no time limit.
 
     Attributes:
+        timeout_s: The time limit. Without it, every check runs to its end.
         bucket: An existing bucket, in which the run uses only a new prefix below `prefix`.
     """
 
-    timeout_s: float = 180
+    timeout_s: float | None = None
     load_s: int = 10
     certificate_days: int = 21
     suite: Suite | None = None
@@ -76,13 +70,15 @@ class Verification:
         self._options = options
         self._progress = progress
         requirements = options.requirements
-        self._runner = Runner(requirements, stops_at_failure=options.stops_at_failure)
-        self._scratch = Scratch(
-            subject, self._runner.stopping, requirements, options.bucket, options.prefix
+        self._times = times = time_limits(options.timeout_s, options.load_s)
+        self._runner = runner = Runner(
+            requirements, stops_at_failure=options.stops_at_failure, limit_s=times.overall_s
         )
-        margin_s = _MARGIN_SHARE * options.timeout_s
+        self._scratch = Scratch(
+            subject, runner.stopping, requirements, options.bucket, options.prefix, runner.watchdog
+        )
         limits = Limits(
-            self._runner.remaining_s, options.shrink_s, options.stops_at_failure, margin_s
+            runner.remaining_s, options.shrink_s, options.stops_at_failure, times.margin_s
         )
         self._s3 = [
             S3Checks(one, self._scratch, progress, limits, options.means) for one in subject.regions
@@ -114,14 +110,14 @@ class Verification:
         self, started_s: float, before_cleanup: Callable[[list[Result]], None] = lambda _: None
     ) -> list[Result]:
         """Run the checks and clean up, even after Ctrl-C. The limit counts from `started_s`."""
-        runner, scratch, limit_s = self._runner, self._scratch, self._options.timeout_s
+        runner, scratch = self._runner, self._scratch
         names = f"temporary names start with {scratch.existing or scratch.prefix}"
         # After `kill -9`, this line may be the only record of the names.
         self._progress.log(names)
         cleanup = partial(Result, Area.CLEANUP, "", "Temporary data")
         try:
             try:
-                self._run_phases(started_s + _CHECKS_END_SHARE * limit_s)
+                self._run_phases(started_s + self._times.checks_s)
                 self.is_interrupted = runner.stopping.is_set()
                 text = f"This report was saved before the cleanup. All {names}."
                 with interrupts_deferred():
@@ -129,10 +125,7 @@ class Verification:
             finally:
                 with interrupts_deferred():
                     cleanup_s = time.monotonic()
-                    runner.stop(_STOP_SHARE * limit_s)
-                    for s3 in self._s3:
-                        s3.close()
-                    evidence = scratch.remove_all(_CLEANUP_SHARE * limit_s)
+                    evidence = self._clean_up()
                     runner.results.append(cleanup(evidence, time.monotonic() - cleanup_s))
         except KeyboardInterrupt:
             self.is_interrupted = True
@@ -140,31 +133,49 @@ class Verification:
             runner.results.append(Result(Area.CLEANUP, "", "End of the run", evidence))
         return runner.results
 
+    def _clean_up(self) -> Evidence:
+        runner, idle_s = self._runner, self._times.cleanup_idle_s
+        unresponsive = runner.watchdog.unresponsive_endpoints()
+        runner.stop(self._times.stop_s)
+        for s3 in self._s3:
+            s3.close()
+        for region in self._subject.regions:
+            region.responding.sort(key=unresponsive.__contains__)
+        if runner.silence:
+            idle_s = min(idle_s, _SILENT_CLEANUP_IDLE_S)
+        with self._progress.step("cleaning up", typical_duration="seconds"):
+            return self._scratch.remove_all(idle_s)
+
     def _run_phases(self, deadline_s: float) -> None:
         options, runner, requirements = self._options, self._runner, self._options.requirements
+        times = self._times
 
         def selected(sequences: list[list[Check]]) -> list[list[Check]]:
             return [list(filter(requirements.selects, checks)) for checks in sequences]
 
-        def run(title: str, sequences: list[list[Check]], share: float) -> None:
-            if runner.is_active and any(selected(sequences)):
-                self._progress.log(title)
-            timeout_s = min(share * options.timeout_s, deadline_s - time.monotonic())
-            runner.run(selected(sequences), timeout_s)
+        def run(
+            title: str, usual: str, sequences: list[list[Check]], limit_s: float = math.inf
+        ) -> None:
+            sequences, timeout_s = selected(sequences), min(limit_s, deadline_s - time.monotonic())
+            if not (runner.is_active and any(sequences)):
+                runner.run(sequences, timeout_s)
+                return
+            with self._progress.step(title, typical_duration=usual, keep_detail=True) as show:
+                runner.run(sequences, timeout_s, show)
 
-        run("checking access", self._access, _ACCESS_SHARE)
+        run("checking access", "seconds", self._access, times.access_s)
         # The brief retentions then end during the other checks, and do not delay the cleanup.
         started_s = time.monotonic()
-        share = _PROTECTION_SHARE if any(selected(self._behavior)) else _MODEL_SHARE
-        run("checking protections", self._protections, share)
-        used_share = (time.monotonic() - started_s) / options.timeout_s
-        run("checking behavior", self._behavior, min(_BEHAVIOR_SHARE, _MODEL_SHARE - used_share))
-        run(f"running a light load for {options.load_s} s", self._loads, 1)
-        run("reading the earlier objects again", self._delayed, 1)
+        limit_s = times.protection_s if any(selected(self._behavior)) else times.model_s
+        run("checking protections", "under a minute", self._protections, limit_s)
+        limit_s = min(times.behavior_s, times.model_s - (time.monotonic() - started_s))
+        run("checking behavior", "about a minute", self._behavior, limit_s)
+        run("running a light load", f"{options.load_s + 5} s", self._loads)
+        run("reading the earlier objects again", "seconds", self._delayed)
         if any(suites := selected(self._suites)):
             with self._progress.step("running s3-tests", typical_duration="5 to 10 minutes"):
-                runner.run(suites, None)
-        runner.run([[self._retries]], None)
+                runner.run(suites, None, is_watched=False)
+        runner.run([[self._retries]], None, is_watched=False)
         if runner.is_active and (warning := requirements.review(runner.results, self.unselected)):
             runner.results.append(Result(Area.BEHAVIOR, "", "Requirements file", warning))
 
@@ -218,7 +229,7 @@ class Verification:
 
     def _durability_checks(self) -> Iterator[Check]:
         subject, scratch, runner = self._subject, self._scratch, self._runner
-        timeout_s = _CONVERGENCE_SHARE * self._options.timeout_s
+        timeout_s = self._times.convergence_s
         pairs = list(permutations(subject.regions, 2)) if subject.replicates else []
         for region in subject.regions if subject.is_stack else ():
             check = partial(Check, Area.REDUNDANCY, region.name)

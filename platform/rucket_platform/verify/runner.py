@@ -1,6 +1,6 @@
-"""Runs checks concurrently, and gives up on them at a deadline.
+"""Runs checks concurrently, and gives up on them at a deadline or when the store is unresponsive.
 
-Socket timeouts cannot enforce the deadline, because a server can trickle a response forever. Checks
+Socket timeouts cannot enforce either, because a server can trickle a response forever. Checks
 therefore run in daemon threads, which the command can abandon.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import threading
 import time
-from concurrent.futures import FIRST_COMPLETED, Future, wait
+from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -20,16 +20,24 @@ from botocore.parsers import ResponseParserError
 
 from rucket_platform.clients.retries import Cause, cause_of
 from rucket_platform.clients.retries import status_of as status_of  # noqa: PLC0414
+from rucket_platform.clients.watchdog import Watchdog
 from rucket_platform.errors import AdminApiError, PlatformError, ServerUnreachable
 from rucket_platform.verify.requirements import Requirements
+from rucket_platform.verify.results import Area, CheckEnded, Evidence, Result, Status
 from rucket_platform.verify.results import Check as Check  # noqa: PLC0414
-from rucket_platform.verify.results import CheckEnded, Evidence, Result, Status
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
 _Value = TypeVar("_Value")
-_POLL_INTERVAL_S = 0.1
+_POLL_INTERVAL_S, _POLL_INTERVAL_S_MAX = 0.1, 0.5
+# These checks use clients whose timeouts cannot tell a pause of this process from a slow store.
+_REPEATED_AREAS = frozenset(
+    {Area.NODES, Area.ACCESS, Area.CERTIFICATES, Area.REDUNDANCY, Area.REPLICATION}
+)
+_RUNS_MAX = 3
+# If these checks get no response, the cause may be the caller's URL or network.
+_INCONCLUSIVE_AREAS = frozenset({Area.ACCESS, Area.CERTIFICATES})
 _STATUSES = {
     Cause.THROTTLED: Status.UNCHECKED,
     Cause.DENIED: Status.UNCHECKED,
@@ -54,34 +62,61 @@ def in_background(function: Callable[[], _Value]) -> Future[_Value]:
 class Runner:
     """Runs phases of checks. Every planned check gets exactly one result.
 
+    Args:
+        limit_s: The running time for all watched phases together.
+
     Attributes:
         stopping: Set when the checks must end, so that cleanup can begin.
+        silence: Describes how the store has stopped responding, which ends the checks.
     """
 
     def __init__(
-        self, requirements: Requirements | None = None, *, stops_at_failure: bool = False
+        self,
+        requirements: Requirements | None = None,
+        *,
+        stops_at_failure: bool = False,
+        limit_s: float = math.inf,
     ) -> None:
         self.results: list[Result] = []
         self.stopping = threading.Event()
+        self.watchdog = Watchdog()
+        self.silence = ""
         self._requirements = requirements or Requirements()
         self._stops_at_failure = stops_at_failure
+        self._budget_s = limit_s
         self._has_given_up = False
         self._deadline_s = math.inf
         self._sequences: list[Future[None]] = []
+        # The threads that run a check, apart from those that wait in `retry`.
+        self._working: set[int] = set()
 
     @property
     def is_active(self) -> bool:
         """Whether further checks may start."""
-        return not (self.stopping.is_set() or self._has_given_up)
+        return not (self.stopping.is_set() or self._has_given_up or self.silence)
 
     def remaining_s(self) -> float:
         """Return the time until the current phase ends."""
         return max(0.0, self._deadline_s - time.monotonic())
 
-    def run(self, sequences: Sequence[Sequence[Check]], timeout_s: float | None) -> None:
-        """Run the sequences concurrently, and the checks of each sequence in order."""
+    def run(
+        self,
+        sequences: Sequence[Sequence[Check]],
+        timeout_s: float | None,
+        show: Callable[[str], None] = lambda _: None,
+        *,
+        is_watched: bool = True,
+    ) -> None:
+        """Run the sequences concurrently, and the checks of each sequence in order.
+
+        Args:
+            show: Receives a description of the progress.
+            is_watched: Whether the overall limit and an unresponsive store end the phase.
+        """
         self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
-        is_over = threading.Event()
+        has_ended, watchdog = threading.Event(), self.watchdog
+        planned = [check for checks in sequences for check in checks]
+        earlier_count, limit_s = watchdog.response_count, watchdog.now_s() + self._budget_s
         started_s: dict[Check, float] = {}
         finished: dict[Check, Result] = {}
 
@@ -93,56 +128,99 @@ class Runner:
 
         def run_sequence(checks: Sequence[Check]) -> None:
             for check in checks:
-                if not (is_over.is_set() or self._has_given_up):
+                if not (has_ended.is_set() or self._has_given_up):
                     started_s[check] = time.monotonic()
-                    finished[check] = result(check, _observe(check))
+                    finished[check] = result(check, self._run_check(check))
                     if self._stops_at_failure and finished[check].status is Status.FAILED:
                         self._has_given_up = True
 
-        def unfinished(check: Check) -> Evidence:
-            if self._has_given_up:
-                return Evidence("The run ended at the first failure.", Status.UNCHECKED)
-            if is_interrupted:
-                return Evidence("The run was interrupted.", Status.UNCHECKED)
-            if check not in started_s:
-                text = "Earlier checks used up the time."
-                return Evidence(text, Status.UNCHECKED, is_unfinished=True)
-            text = f"The check timed out after {time.monotonic() - started_s[check]:.0f} s."
-            is_fault = check.on_timeout is Status.FAILED
-            return Evidence(text, check.on_timeout, is_unfinished=not is_fault)
+        def is_out_of_time() -> bool:
+            return not self.remaining_s() or (is_watched and watchdog.now_s() >= limit_s)
 
-        is_interrupted = True
+        def show_progress() -> None:
+            count = watchdog.response_count - earlier_count
+            show(f"{len(finished)} of {len(planned)} checks, {count:,} responses")
+
+        def is_over() -> bool:
+            show_progress()
+            if is_watched and watchdog.is_silent():
+                source = ", ".join(watchdog.unresponsive_endpoints()) or "The store"
+                self.silence = f"{source} completed no response for {watchdog.silence_s:.0f} s."
+            return is_out_of_time() or not self.is_active
+
+        is_interrupted = self.stopping.is_set()
         try:
-            if not self.stopping.is_set():
-                running = {in_background(partial(run_sequence, checks)) for checks in sequences}
+            if self.is_active and not is_out_of_time():
+                running = [in_background(partial(run_sequence, checks)) for checks in sequences]
                 self._sequences += running
-                while running and self.remaining_s() and not self._has_given_up:
-                    wait_s = None if timeout_s is None else self.remaining_s()
-                    running = wait(running, wait_s, FIRST_COMPLETED).not_done
-                is_interrupted = False
+                watchdog.wait(running, is_over)
+                show_progress()
         except KeyboardInterrupt:
+            is_interrupted = True
             self.stopping.set()
-        is_over.set()
-        self.results += [
-            finished.get(check) or result(check, unfinished(check))
-            for checks in sequences
-            for check in checks
-        ]
+        has_ended.set()
+        self._budget_s = limit_s - watchdog.now_s()
+        for check in planned:
+            evidence = self._unfinished(check, started_s.get(check), is_interrupted=is_interrupted)
+            self.results.append(finished.get(check) or result(check, evidence))
 
     def retry(self, attempt: Callable[[], _Value], timeout_s: float) -> _Value:
-        """Repeat an attempt until it no longer raises `CheckEnded`, or raise its last error."""
-        deadline_s = time.monotonic() + timeout_s
+        """Repeat an attempt until it no longer raises `CheckEnded`, or raise its last error.
+
+        The timeout is running time. In a phase without a deadline, it starts when the other checks
+        have stopped adding to the store's backlog.
+        """
+        watchdog, pause_s = self.watchdog, _POLL_INTERVAL_S
+        deadline_s = watchdog.now_s() + timeout_s
+        self._working.discard(threading.get_ident())
         while True:
+            if self._working and self._deadline_s == math.inf:
+                deadline_s = watchdog.now_s() + timeout_s
+            is_last = watchdog.now_s() >= deadline_s
             try:
                 return attempt()
             except CheckEnded:
-                if time.monotonic() >= deadline_s or self.stopping.wait(_POLL_INTERVAL_S):
+                if is_last or self.stopping.wait(pause_s):
                     raise
+            if not self._working:  # Otherwise, polling would hide that the other checks hang.
+                watchdog.note_progress()
+            pause_s = min(1.5 * pause_s, _POLL_INTERVAL_S_MAX)
 
     def stop(self, timeout_s: float) -> None:
         """End the abandoned checks, and wait briefly for their requests in flight."""
         self.stopping.set()
         wait(self._sequences, timeout_s)
+
+    def _run_check(self, check: Check, run_count: int = 1) -> Evidence:
+        self._working.add(threading.get_ident())
+        started_s = time.monotonic()
+        evidence = _observe(check)
+        self._working.discard(threading.get_ident())
+        self.watchdog.note_progress()
+        is_bad = evidence.status in {Status.FAILED, Status.UNCHECKED}
+        may_repeat = check.area in _REPEATED_AREAS and run_count < _RUNS_MAX and self.is_active
+        if is_bad and may_repeat and self.watchdog.longest_pause_s(started_s):
+            return self._run_check(check, run_count + 1)
+        return evidence
+
+    def _unfinished(
+        self, check: Check, started_s: float | None, *, is_interrupted: bool
+    ) -> Evidence:
+        if self._has_given_up:
+            return Evidence("The run ended at the first failure.", Status.UNCHECKED)
+        if is_interrupted:
+            return Evidence("The run was interrupted.", Status.UNCHECKED)
+        if self.silence and started_s is None:
+            return Evidence("The run ended, because the store was unresponsive.", Status.UNCHECKED)
+        if self.silence:
+            is_inconclusive = check.area in _INCONCLUSIVE_AREAS
+            return Evidence(self.silence, check.on_timeout if is_inconclusive else Status.FAILED)
+        if started_s is None:
+            text = "Earlier checks used up the time."
+            return Evidence(text, Status.UNCHECKED, is_unfinished=True)
+        text = f"The check timed out after {time.monotonic() - started_s:.0f} s."
+        is_fault = check.on_timeout is Status.FAILED
+        return Evidence(text, check.on_timeout, is_unfinished=not is_fault)
 
 
 def _observe(check: Check) -> Evidence:

@@ -141,7 +141,9 @@ class S3Checks:
         with self._lock:
             if self._started is None:
                 connections = [region.target.connection(endpoint=url) for url in region.responding]
-                client = Client(connections, scratch.retries, scratch.stopping, self._means)
+                client = Client(
+                    connections, scratch.retries, scratch.stopping, self._means, scratch.watchdog
+                )
                 self._started = Campaign(client, self._allocate, self._deadline_s)
             return self._started
 

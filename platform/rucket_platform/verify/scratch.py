@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import secrets
 import threading
-import time
-from concurrent.futures import wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -24,7 +22,10 @@ from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.clients.retries import Retries
 from rucket_platform.clients.s3 import Buckets, bucket_location, retrying_client
+from rucket_platform.clients.watchdog import Watchdog
+from rucket_platform.clients.watched_connections import WatchedConnections
 from rucket_platform.errors import AdminApiError, PlatformError, ResourceRefused
+from rucket_platform.s3model.guards import COMPLIANCE_S
 from rucket_platform.targets.cleanup import StillLocked, remove_prefix, unprotect
 from rucket_platform.targets.target import Account
 from rucket_platform.targets.versioning import enable_versioning
@@ -34,11 +35,17 @@ from rucket_platform.verify.results import CheckEnded, Evidence, Status
 from rucket_platform.verify.runner import explain, in_background, status_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket_platform.clients.connection import Connection
     from rucket_platform.verify.subject import Region, Subject
 
 _RETRY_INTERVAL_S = 0.3
 _LOCKED_INTERVAL_S = 2
+_RETENTION_S_MAX = COMPLIANCE_S + 5
+_CLEANUP_S_MAX = 30 * 60
+# The responses to later attempts are no progress, because a deletion can be refused forever.
+_PROMISING_ATTEMPT_COUNT = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +74,12 @@ class _Item:
     is_replica: bool
 
 
+class _Attempt(threading.local):
+    """What the current thread of the cleanup is doing."""
+
+    is_promising = False
+
+
 class Scratch:
     """The temporary buckets, accounts and clients of a run.
 
@@ -84,6 +97,7 @@ class Scratch:
         requirements: Requirements | None = None,
         bucket: str = "",
         parent: str = "",
+        watchdog: Watchdog | None = None,
     ) -> None:
         name = f"rucket-verify-{secrets.token_hex(6)}"
         self.prefix = f"{name}-"
@@ -91,7 +105,11 @@ class Scratch:
         self.requirements = requirements or Requirements()
         self.stopping = stopping
         self.retries = Retries(stopping)
+        self.watchdog = watchdog or Watchdog()
         self._subject = subject
+        self._cleanup = Watchdog()
+        self._attempt = _Attempt()
+        self._pools: list[WatchedConnections] = []
         self._has_used_existing = False
         self._lock = threading.Lock()
         self._numbers = count(1)
@@ -113,6 +131,8 @@ class Scratch:
                 client.meta.events.register("before-send.s3", self._require_running)
                 if self.existing is not None:
                     client.meta.events.register("provide-client-params.s3", self.existing.guard)
+                self._pools.append(WatchedConnections(connection, self.retries, self.watchdog))
+                self._pools[-1].attach(client)
                 self._clients[key] = client
             return self._clients[key]
 
@@ -197,14 +217,22 @@ class Scratch:
         details = user.canonical_id, user.display_name, user.email or ""
         return Account(role, key.access_key_id, key.secret_access_key, *details)
 
-    def remove_all(self, timeout_s: float) -> Evidence:
-        """Delete everything in every region, and name whatever may remain."""
+    def remove_all(self, idle_s: float) -> Evidence:
+        """Delete everything in every region, and name whatever may remain.
+
+        Args:
+            idle_s: The running time without progress after which the cleanup gives up.
+        """
         with self._lock:
             self.stopping.set()
             items = list(self._remaining)
+        self._cleanup = Watchdog(idle_s)
         if self._has_used_existing:
-            return self._remove_prefix(timeout_s)
-        wait([in_background(partial(self._remove, item, timeout_s)) for item in items], timeout_s)
+            return self._remove_prefix()
+        has_ended = threading.Event()
+        removals = [in_background(partial(self._remove, item, has_ended)) for item in items]
+        self._cleanup.wait(removals, self._must_give_up)
+        has_ended.set()
         with self._lock:
             remaining = dict(self._remaining)
         self._close_clients()
@@ -221,12 +249,17 @@ class Scratch:
         text = f"The run deleted its {counts}. {witness} confirmed the deletion."
         return Evidence(text, brief=f"{counts} deleted, nothing left")
 
-    def _remove_prefix(self, timeout_s: float) -> Evidence:
+    def _must_give_up(self) -> bool:
+        return self._cleanup.is_silent() or self._cleanup.now_s() >= _CLEANUP_S_MAX
+
+    def _remove_prefix(self) -> Evidence:
         existing, connection = self.existing, self._subject.regions[0].target.connection()
         assert existing is not None
-        removal = in_background(lambda: remove_prefix(connection, existing.name, existing.prefix))
+        place = connection, existing.name, existing.prefix
+        removal = in_background(partial(remove_prefix, *place, self._cleanup.note_progress))
+        self._cleanup.wait([removal], self._must_give_up)
         try:
-            remainder = removal.result(timeout_s)
+            remainder = removal.result(0)
         except Exception as error:  # noqa: BLE001 -- the report must name what may remain
             reason = "The deletion timed out." if not removal.done() else explain(error).text
             return Evidence(f"Test data may remain in {existing}. {reason}", Status.UNCHECKED)
@@ -241,6 +274,7 @@ class Scratch:
         with self._lock:
             for client in (
                 *self._clients.values(),
+                *self._pools,
                 *(one.client for one in self._removers.values()),
             ):
                 client.close()
@@ -262,34 +296,51 @@ class Scratch:
             for item in [item for item in self._remaining if item.name == name]:
                 del self._remaining[item]
 
-    def _remove(self, item: _Item, timeout_s: float) -> None:
-        started_s = time.monotonic()
+    def _remove(self, item: _Item, has_ended: threading.Event) -> None:
+        cleanup, attempt_count = self._cleanup, 0
         for url in cycle(item.region.responding):
-            elapsed_share = (time.monotonic() - started_s) / timeout_s
-            if elapsed_share >= 1:
-                return
+            idle_share = cleanup.idle_s() / cleanup.silence_s
+            # Replication normally deletes a replica, so it gets a head start.
+            deletes = not item.is_replica or idle_share > 0.5 or attempt_count > 0
+            attempt_count += deletes
+            self._attempt.is_promising = deletes and attempt_count <= _PROMISING_ATTEMPT_COUNT
             connection, pause_s = item.region.target.connection(endpoint=url), _RETRY_INTERVAL_S
             try:
-                # Replication normally deletes a replica, so it gets a head start.
-                if not item.is_replica or elapsed_share > 0.5:
-                    self._delete(item, connection, is_last_chance=elapsed_share > 0.8)
-                reason = "it still exists" if self._exists(item, connection) else ""
+                if deletes:
+                    self._delete(item, connection, is_last_chance=idle_share > 0.8)
+                if not deletes and self._has_original(item):
+                    reason = "the deletion is unconfirmed"
+                else:
+                    reason = "it still exists" if self._exists(item, connection) else ""
             except StillLocked as error:
                 reason, pause_s = str(error), _LOCKED_INTERVAL_S
+                if cleanup.now_s() < _RETENTION_S_MAX:
+                    cleanup.note_progress()
             except PlatformError as error:
                 reason = str(error)
             with self._lock:
                 if not reason:
                     self._remaining.pop(item, None)
+                    cleanup.note_progress()
                     return
                 self._remaining[item] = reason
-            time.sleep(pause_s)
+            if has_ended.wait(pause_s):
+                return
+
+    def _has_original(self, replica: _Item) -> bool:
+        with self._lock:
+            return any(one.name == replica.name and not one.is_replica for one in self._remaining)
+
+    def _note_response(self, **_: object) -> None:
+        if self._attempt.is_promising:
+            self._cleanup.note_progress()
 
     def _buckets(self, connection: Connection) -> Buckets:
         """Return the client for the cleanup. Creating a client costs more than a request."""
         with self._lock:
             if connection not in self._removers:
                 buckets = Buckets(connection, attempt_count_max=0, retries=Retries())
+                buckets.client.meta.events.register("after-call.s3", self._note_response)
                 self._removers[connection] = buckets
             return self._removers[connection]
 
@@ -315,7 +366,7 @@ class Scratch:
                 admin.delete_access_key(item.name, key.access_key_id)
                 reason = "its key was revoked, but it owns buckets. See `rucket admin bucket list`"
                 raise ResourceRefused(reason) from None
-            _delete_own_buckets(_with_key(connection, key))
+            _delete_own_buckets(_with_key(connection, key), self._note_response)
 
 
 def _with_key(connection: Connection, key: AccessKeyPair) -> Connection:
@@ -327,9 +378,10 @@ def _with_key(connection: Connection, key: AccessKeyPair) -> Connection:
     )
 
 
-def _delete_own_buckets(account: Connection) -> None:
+def _delete_own_buckets(account: Connection, on_response: Callable[..., None]) -> None:
     """Use the temporary account's key, which has no rights to any other bucket."""
     with Buckets(account, attempt_count_max=0) as buckets:
+        buckets.client.meta.events.register("after-call.s3", on_response)
         for name in buckets.names():
             # An interrupted test can leave a public bucket, a policy that denies, or a legal hold.
             with suppress(ResourceRefused):  # The caller tries again.

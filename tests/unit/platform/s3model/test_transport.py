@@ -69,6 +69,25 @@ def test_a_connection_is_reused_until_the_server_closes_it(serve):
     assert server.heads[0].startswith(b"GET /b/a/..//k?x HTTP/1.1\r\n")
 
 
+def test_a_connection_that_has_been_idle_for_long_is_not_reused(serve, monkeypatch):
+    monkeypatch.setattr("rucket_platform.s3model.transport.IDLE_S_MAX", 0)
+    server = serve([OK, b""], [OK])
+
+    assert [server.send().body, server.send().body] == [b"ok", b"ok"]
+
+
+@pytest.mark.parametrize("missing_bytes", [0, 1, 200_000])
+def test_a_large_body_must_arrive_completely(serve, missing_bytes):
+    head = b"HTTP/1.1 200 OK\r\nContent-Length: 400000\r\n\r\n"
+    server = serve([head + bytes(400_000 - missing_bytes)])
+
+    if missing_bytes:
+        with pytest.raises(NoResponse, match="the body ended"):
+            server.send()
+    else:
+        assert server.send().body == bytes(400_000)
+
+
 def test_repeated_headers_are_joined_and_an_encoded_body_stays_encoded(serve):
     head = b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\ncontent-encoding: br\r\n"
     server = serve([head + b"Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n"])

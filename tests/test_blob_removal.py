@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import ast
 import re
-from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+
+from tests.support.syntax_trees import modules_mentioning
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -122,20 +123,6 @@ _UNPUBLISHED_CALLERS = {
 """The writers of blobs. Only they can know that an id was never returned."""
 
 
-def teardown_module():
-    """Frees the syntax trees, which would slow down every garbage collection in later tests."""
-    _modules.cache_clear()
-
-
-@cache
-def _modules() -> dict[str, ast.Module]:
-    package = _ROOT / "rucket"
-    return {
-        path.relative_to(package).as_posix(): ast.parse(path.read_text())
-        for path in sorted(package.rglob("*.py"))
-    }
-
-
 def _attributes(node: ast.AST, function: str = "") -> Iterator[tuple[str, ast.Attribute]]:
     """Each attribute access outside annotations, with the name of its enclosing function."""
     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
@@ -171,9 +158,10 @@ def _deletions(name: str, module: ast.Module) -> Iterator[tuple[str, str]]:
 
 def test_no_other_module_deletes_blob_bytes() -> None:
     """Every other use is listed above with its reason."""
+    methods = "|".join(_BLOB_METHODS | _FILE_METHODS | _PATH_METHODS)
     found = [
         f"rucket/{name}: {function}() uses {text}"
-        for name, module in _modules().items()
+        for name, module in modules_mentioning(rf"\b({methods})\b")
         if name != _REMOVAL
         for function, text in _deletions(name, module)
         if function not in _IMPLEMENTATIONS.get(name, set()) | _EXCEPTIONS.get(name, set())
@@ -207,7 +195,7 @@ def test_only_writers_remove_unpublished_blobs() -> None:
     """These removals rest on who calls them, because the index cannot confirm them."""
     callers = {
         name
-        for name, module in _modules().items()
+        for name, module in modules_mentioning("_unpublished")
         for node in ast.walk(module)
         if getattr(node, "attr", getattr(node, "id", "")).endswith("_unpublished")
     }
@@ -218,7 +206,8 @@ def test_only_writers_remove_unpublished_blobs() -> None:
 def test_the_architecture_page_lists_every_reason() -> None:
     """A new function of the removal module needs a row in the table."""
     page = (_ROOT / "docs/internals/architecture.md").read_text()
-    names = [each.name for each in _modules()[_REMOVAL].body if isinstance(each, ast.FunctionDef)]
+    module = ast.parse((_ROOT / "rucket" / _REMOVAL).read_text())
+    names = [each.name for each in module.body if isinstance(each, ast.FunctionDef)]
 
     assert [
         name for name in names if "_" in name.removeprefix("is_") and f"`{name}`" not in page
@@ -229,7 +218,7 @@ def test_every_guarded_name_is_defined():
     """A renamed method would otherwise escape the check without failing it."""
     defined = {
         node.name
-        for module in _modules().values()
+        for _, module in modules_mentioning(rf"(def|class) ({'|'.join(_BLOB_METHODS)})\b")
         for node in ast.walk(module)
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
     }

@@ -6,7 +6,6 @@ The check is syntactic. If it fails on your change, pass a layout from `rucket/m
 from __future__ import annotations
 
 import ast
-from pathlib import Path
 
 import pytest
 
@@ -14,8 +13,8 @@ from rucket.model import layout
 from rucket.model.layout import EntryKind
 from rucket.ports.monitoring import RANGES
 from tests.support.litter import variants_of
+from tests.support.syntax_trees import modules_mentioning
 
-_SOURCE = Path(__file__).parents[1] / "rucket"
 _UNFILTERED = frozenset({"listdir", "scandir", "iterdir", "glob", "iglob", "rglob", "rmtree"})
 _ALLOWED = {
     # These apply a layout themselves.
@@ -45,9 +44,9 @@ def _is_unfiltered(call: ast.Call) -> bool:
 
 def test_only_the_listed_modules_see_unrelated_entries() -> None:
     found = {
-        path.relative_to(_SOURCE).as_posix()
-        for path in _SOURCE.rglob("*.py")
-        for node in ast.walk(ast.parse(path.read_text()))
+        name
+        for name, module in modules_mentioning("|".join([*_UNFILTERED, "list_directory", "walk"]))
+        for node in ast.walk(module)
         if isinstance(node, ast.Call) and _is_unfiltered(node)
     }
 

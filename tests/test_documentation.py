@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import subprocess
 import tomllib
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -133,14 +134,16 @@ def test_each_command_of_the_pages_on_deployment_is_typed_by_a_test() -> None:
 def test_rucket_takes_the_options_that_pages_give_it() -> None:
     """Commands below commands as well; what an argument stands for is up to the reader."""
     wrong = []
+    root = typer.main.get_command(app)
+    subcommand = cache(lambda group, name: group.get_command(None, name))
     for page, text in _PAGES.items():
         for line in re.findall(r"^(?:\S*/)?rucket ([a-z].*)", _code(text), re.MULTILINE):
             if line.endswith(" v1"):  # a label in the derivation of keys
                 continue
-            command: Any = typer.main.get_command(app)
+            command: Any = root
             words = [word.split("|")[0] for word in line.split("#")[0].split()]
             while words and isinstance(command, TyperGroup):
-                command = command.get_command(None, words.pop(0))  # type: ignore[arg-type]
+                command = subcommand(command, words.pop(0))
             known = {option for each in getattr(command, "params", ()) for option in each.opts}
             options = {word for word in words if word.startswith("-")} - {"--help"}
             wrong += [(page, line)] if command is None or options - known else []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import subprocess
+from itertools import accumulate
 from pathlib import Path
 
 _ROOT = Path(__file__).parent.parent
@@ -59,23 +60,19 @@ def test_every_module_of_the_server_is_used() -> None:
     }
     texts = {name: path.read_text() for name, path in modules.items()}
     texts |= {_name(path): path.read_text() for path in _tracked("rucket/**/__init__.py")}
-    dead = [
-        name
-        for name in modules
-        if not any(_mentions(text, name) for other, text in texts.items() if other != name)
-        and name not in _ENTRY_POINTS
-    ]
+    mentioned = {module for name, text in texts.items() for module in _mentions(text) - {name}}
 
-    assert dead == []
+    assert modules.keys() - mentioned - _ENTRY_POINTS == set()
 
 
-def _mentions(text: str, module: str) -> bool:
-    package, _, name = module.rpartition(".")
-    return (
-        module in text
-        or re.search(rf"from {re.escape(package)} import [^\n]*\b{name}\b", text) is not None
-        or bool(re.search(rf"from {re.escape(package)} import \([^)]*\b{name}\b", text))
-    )
+def _mentions(text: str) -> set[str]:
+    """The dotted names in a text with all their prefixes, and the names that it imports."""
+    found = set()
+    for name in re.findall(r"rucket(?:\.\w+)+", text):
+        found.update(accumulate(name.split("."), "{}.{}".format))
+    for package, names in re.findall(r"from (rucket[\w.]*) import (\([^)]*|.*)", text):
+        found.update(f"{package}.{name}" for name in re.findall(r"\w+", names))
+    return found
 
 
 def test_the_chart_has_the_alerts_of_the_platform() -> None:

@@ -54,7 +54,10 @@ def metrics() -> list[Metric]:
 
 
 def _in(path: Path) -> Iterator[Metric]:
-    tree = ast.parse(path.read_text())
+    source = path.read_text()
+    if "rucket_" not in source:  # Parsing every module would take seconds.
+        return
+    tree = ast.parse(source)
     shared = {  # of functions that make metrics with the same labels
         function.name: labels
         for function in ast.walk(tree)

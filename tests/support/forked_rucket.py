@@ -2,8 +2,8 @@
 
 Loading them is nearly all that a short command does, and most of what starting a server takes. The
 process that a test gets is like one of `subprocess`: its own session and descriptors, the test's
-child, and `rucket.cli.main` runs to the end of the interpreter. What happens before the modules are
-loaded, such as variables that Python itself reads, needs `server_process.rucket_command`.
+child, and `rucket.cli.main` runs to its end. What happens before the modules are loaded, such as
+variables that Python itself reads, needs `server.rucket_command`.
 
     ended = run_rucket("verify", "-d", path)
     assert ended.returncode == 0, ended.stderr
@@ -33,21 +33,12 @@ from typing import TYPE_CHECKING
 from tests.support.paths import REPOSITORY
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 PR_SET_CHILD_SUBREAPER = 36
 PR_GET_CHILD_SUBREAPER = 37
 ORDER_SIZE_BYTES_MAX = 1 << 18
 POLL_INTERVAL_S = 0.01
-MODULES = (
-    "serve",
-    "admin",
-    "cluster.commands",
-    "geo.commands",
-    "offline.verify",
-    "backups.backup",
-    "backups.restore",
-)
 
 
 def run_rucket(
@@ -234,9 +225,12 @@ def _set_timer(path: str, duration: float) -> None:
 
 def _serve(descriptor: int) -> None:
     gc.disable()
-    main = importlib.import_module("rucket.cli.main").main
-    for name in MODULES:
-        importlib.import_module(f"rucket.cli.{name}")
+    command_line = importlib.import_module("rucket.cli.main")
+    # Building the parsers takes longer than most commands.
+    typer_main = importlib.import_module("typer.main")
+    typer_main.get_command = functools.cache(typer_main.get_command)
+    for module in ("rucket.cli.main", *command_line._COMMANDS.values()):
+        typer_main.get_command(importlib.import_module(module).app)
     for module in importlib.import_module("rucket.daemon.supervisor").ROLE_MODULES.values():
         importlib.import_module(module)
     importlib.import_module("rucket.daemon.machine.start")
@@ -248,7 +242,21 @@ def _serve(descriptor: int) -> None:
     with socket.socket(fileno=descriptor) as requests:
         is_command = _fork_as_ordered(requests)
     if is_command:
+        _run_and_exit(command_line.main)
+
+
+def _run_and_exit(main: Callable[[], None]) -> None:
+    """Exits as Python does, but does not free the modules, which would copy all shared memory."""
+    try:
         main()
+    except SystemExit as ending:
+        if not isinstance(ending.code, int):
+            raise
+        threading._shutdown()
+        atexit._run_exitfuncs()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(ending.code)
 
 
 if __name__ == "__main__":

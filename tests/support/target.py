@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.support.server import ALICE, BOB, Credentials, RucketProcess, rucket_command
+from tests.support.server import ALICE, BOB, Credentials, RucketProcess
 from tests.support.toml_text import Toml
 
 DEFAULT_REGION = "us-east-1"
@@ -44,7 +44,7 @@ def open_target(
     if named is not None:
         yield named
         return
-    with RucketProcess(directory, configuration, command=rucket_command()) as server:
+    with RucketProcess(directory, configuration) as server:
         yield Target(server.endpoint, server.region, owner=ALICE, stranger=BOB)
 
 

@@ -127,7 +127,7 @@ def test_invalid_or_unconfirmed_requests_run_nothing(target, capsys, tmp_path, a
 
 @pytest.mark.slow
 def test_accounts_are_removed_if_the_suite_cannot_start(target, capsys, tmp_path):
-    arguments = ["--load-s", "1", "--full", "--yes", "--suite", str(tmp_path)]
+    arguments = ["--only", "s3-tests", "--full", "--yes", "--suite", str(tmp_path)]
 
     assert main(["--endpoint", target.endpoint, *arguments]) == 2
 
@@ -139,7 +139,7 @@ def test_accounts_are_removed_if_the_suite_cannot_start(target, capsys, tmp_path
 @pytest.mark.slow
 def test_ctrl_c_during_the_load_leaves_no_bucket_and_no_process(target):
     before = bucket_names(target)
-    with start(target, "--load-s", "30") as process:
+    with start(target, "--load-s", "30", "--only", "Mixed load") as process:
         parent = psutil.Process(process.pid)
         wait_until(
             lambda: len(parent.children(recursive=True)) > 1,

@@ -14,6 +14,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from hypothesis.internal.conjecture import providers
 
 from conformance import exploration
 from conformance.__main__ import main as conformance
@@ -366,9 +367,12 @@ def test_all_checks_stay_within_their_prefix_of_a_versioned_bucket(run, target, 
     assert ([one["Key"] for one in left["Versions"]], left.get("DeleteMarkers")) == (["k"], None)
 
 
-def test_a_long_program_shrinks_to_a_write_and_a_read(campaign, plant):
+def test_a_long_program_shrinks_to_a_write_and_a_read(campaign, plant, monkeypatch):
+    # In a checkout, Hypothesis would parse every imported module in search of constants.
+    if hasattr(providers, "_local_constants"):
+        monkeypatch.setattr(providers, "_get_local_constants", lambda: providers._local_constants)
     plant(alters("ListObjectsV2", zero_sizes))
-    writes = [ways.put(f"k{n}", 5000, via="streamed", CacheControl="no-cache") for n in range(3)]
+    writes = [ways.put(f"k{n}", 5000, via="streamed", **ways.PROPERTIES) for n in range(6)]
     program = Program([*writes, ways.copy("copy", "k1"), ways.delete("k2"), Audit()])
     found = campaign.run([program]).findings["list-fields/ListObjectsV2"]
 

@@ -1,9 +1,10 @@
 """The closing of an idle connection is harmless, but a store that drops requests is reported."""
 
-from contextlib import closing
+import ssl
+from contextlib import closing, nullcontext
 
 import pytest
-from botocore.exceptions import ConnectionClosedError
+from botocore.exceptions import ConnectionClosedError, SSLError
 
 from rucket_platform.clients import retries, watched_connections
 from rucket_platform.clients.connection import Connection
@@ -11,6 +12,7 @@ from rucket_platform.clients.retries import Retries, UncertainOutcome
 from rucket_platform.clients.s3 import retrying_client
 from rucket_platform.clients.watchdog import Watchdog
 from rucket_platform.clients.watched_connections import WatchedConnections
+from tests.support.certificates import write_certificate
 from tests.support.memory_store import memory_store
 
 DROP = 0
@@ -73,6 +75,25 @@ def test_a_closed_connection_is_reported_only_if_it_was_not_idle(
 def test_a_request_that_is_dropped_on_a_new_connection_fails(write):
     with pytest.raises(ConnectionClosedError):
         write(DROP)
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_tls_needs_a_trusted_certificate(tmp_path, counted, watchdog, is_trusted):
+    write_certificate(tmp_path, "127.0.0.1")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
+    authority = (tmp_path / "cert.pem").read_text() if is_trusted else None
+    with memory_store(tls=context) as store:
+        connection = Connection(store.url, "eu", "key", "secret", authority=authority)
+        with (
+            closing(retrying_client(connection, counted)) as client,
+            closing(WatchedConnections(connection, counted, watchdog)) as connections,
+            nullcontext() if is_trusted else pytest.raises(SSLError),
+        ):
+            connections.attach(client)
+            client.put_object(Bucket="bucket", Key="key", Body=b"body")
+
+    assert watchdog.response_count == is_trusted
 
 
 def test_a_request_that_is_dropped_twice_fails(write):

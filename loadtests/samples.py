@@ -13,6 +13,7 @@ import httpx
 import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
+from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.clients.outbound_proxy import proxy_for
 
 if TYPE_CHECKING:
@@ -84,7 +85,11 @@ class Sampler(threading.Thread):
         for url in self._urls:
             with suppress(httpx.HTTPError, ValueError):
                 text = httpx.get(
-                    url, timeout=_TIMEOUT_S, trust_env=False, proxy=proxy_for(url)
+                    url,
+                    timeout=_TIMEOUT_S,
+                    trust_env=False,
+                    proxy=proxy_for(url),
+                    verify=ssl_context_for(None),
                 ).text
                 for family in text_string_to_metric_families(text):
                     for sample in family.samples:

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Self
 
-import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair
+from rucket_platform.clients.boto_session import shared_session
 from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 
@@ -49,22 +49,23 @@ class IamClient:
 
     def __init__(self, connection: Connection) -> None:
         self._endpoint = connection.endpoint
-        self._client: Any = boto3.session.Session().client(
-            "iam",
-            endpoint_url=connection.endpoint,
-            region_name=connection.s3_region,
-            aws_access_key_id=connection.access_key_id,
-            aws_secret_access_key=connection.secret_access_key,
-            aws_session_token=connection.session_token,
-            verify=ca_file_for(connection.authority),
-            # Retrying CreateAccessKey could leave behind a key whose secret was never received.
-            config=Config(
-                retries={"total_max_attempts": 1},
-                connect_timeout=5,
-                read_timeout=30,
-                proxies=connection.proxies,
-            ),
-        )
+        with shared_session() as session:
+            self._client: Any = session.client(
+                "iam",
+                endpoint_url=connection.endpoint,
+                region_name=connection.s3_region,
+                aws_access_key_id=connection.access_key_id,
+                aws_secret_access_key=connection.secret_access_key,
+                aws_session_token=connection.session_token,
+                verify=ca_file_for(connection.authority),
+                # Retrying CreateAccessKey could leave behind a key whose secret was never received.
+                config=Config(
+                    retries={"total_max_attempts": 1},
+                    connect_timeout=5,
+                    read_timeout=30,
+                    proxies=connection.proxies,
+                ),
+            )
 
     def __enter__(self) -> Self:
         return self

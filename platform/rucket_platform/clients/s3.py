@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import threading
-from functools import cache
 from typing import TYPE_CHECKING, Any, Final, Self
 
-import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from rucket_platform.clients.boto_session import shared_session
 from rucket_platform.clients.bucket_settings import application_order, read_setting, write_setting
 from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.emptying import delete_current_objects, empty_bucket
@@ -27,14 +25,6 @@ if TYPE_CHECKING:
 WITHOUT_SDK_CHECKSUMS: Final = Config(
     request_checksum_calculation="when_required", response_checksum_validation="when_required"
 )
-_LOCK: Final = threading.Lock()
-"""Serializes client creation, because a boto3 session is not thread-safe."""
-
-
-@cache
-def _session() -> boto3.session.Session:
-    """Return a shared session. Loading the S3 service model takes longer than a request."""
-    return boto3.session.Session()
 
 
 def s3_client(
@@ -48,8 +38,8 @@ def s3_client(
         has_sdk_checksums: Whether to send and request the optional checksums that the AWS
             configuration selects. Some stores reject them.
     """
-    with _LOCK:
-        client: S3Client = _session().client(
+    with shared_session() as session:
+        client: S3Client = session.client(
             "s3",
             endpoint_url=connection.endpoint,
             region_name=connection.s3_region,

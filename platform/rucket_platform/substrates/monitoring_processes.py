@@ -17,6 +17,7 @@ from pathlib import Path
 
 import httpx
 
+from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.errors import SubstrateError
 from rucket_platform.substrates.detached_process import DetachedProcess
 from rucket_platform.substrates.monitoring_files import (
@@ -83,7 +84,12 @@ class _Process:
 
     def is_ready(self) -> bool:
         try:
-            response = httpx.get(self.program.health, timeout=_HEALTH_TIMEOUT_S, trust_env=False)
+            response = httpx.get(
+                self.program.health,
+                timeout=_HEALTH_TIMEOUT_S,
+                trust_env=False,
+                verify=ssl_context_for(None),
+            )
         except httpx.HTTPError:
             return False
         return response.is_success

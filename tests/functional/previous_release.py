@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import subprocess
+import tempfile
 import threading
 from contextlib import suppress
 from pathlib import Path
@@ -12,7 +13,9 @@ from typing import Any, Self
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from rucket_platform.tools.pinned import cache_directory
 from tests.support.cluster import NAMES, Cluster
+from tests.support.paths import REPOSITORY
 from tests.support.polling import wait_until
 
 BEFORE = "503679c"
@@ -24,12 +27,20 @@ PAUSE_S = 0.02  # a writer that never pauses takes the CPU time that restarted n
 
 
 def unpack_release(directory: Path, commit: str = BEFORE) -> None:
-    """Gets the source of the release before from the repository's own history."""
-    root = Path(__file__).parents[2]
-    packed = subprocess.run(
-        ["git", "-C", root, "archive", commit, "rucket"], capture_output=True, check=True
-    )
-    subprocess.run(["tar", "-x", "-C", directory], input=packed.stdout, check=True)
+    """Links `rucket` in a directory to the source of a release. Tests must not change that source.
+
+    The source is kept in the tool cache, because compiling it takes longer than most tests.
+    """
+    cached = cache_directory() / "released-sources" / commit
+    if not cached.exists():
+        cached.parent.mkdir(parents=True, exist_ok=True)
+        packed = subprocess.check_output(["git", "archive", commit, "rucket"], cwd=REPOSITORY)
+        with tempfile.TemporaryDirectory(dir=cached.parent) as staging:
+            (source := Path(staging) / commit).mkdir()
+            subprocess.run(["tar", "-x", "-C", source], input=packed, check=True)
+            with suppress(OSError):  # Another worker was faster.
+                source.rename(cached)
+    (directory / "rucket").symlink_to(cached / "rucket")
 
 
 def await_version_before(cluster: Cluster, version: int = VERSION_BEFORE) -> None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
 from botocore.exceptions import ClientError
 
 from tests.support.clients import remove_bucket
+from tests.support.raw_http import RawClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,20 +36,16 @@ ODD_KEYS = [
 
 
 @pytest.fixture(scope="module")
-def many_keys(s3: S3Client) -> Iterator[str]:
+def many_keys(s3: S3Client, target) -> Iterator[str]:
     """A bucket of more keys than a page holds, in folders of a hundred."""
     bucket = "test-listing-many-keys"
     s3.create_bucket(Bucket=bucket)
-    with ThreadPoolExecutor(8) as pool:
-        list(
-            pool.map(
-                lambda number: s3.put_object(
-                    Bucket=bucket, Key=f"{number // 100:02}/{number:05}", Body=b"x"
-                ),
-                range(MANY),
-            )
-        )
+    keys = [f"{number // 100:02}/{number:05}" for number in range(MANY)]
+    with RawClient(target.endpoint, target.region, target.owner) as raw:  # boto3 is much slower
+        assert {raw.request("PUT", f"/{bucket}/{key}", {}, b"x").status for key in keys} == {200}
     yield bucket
+    for batch in (keys[:1000], keys[1000:]):
+        s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in batch]})
     remove_bucket(s3, bucket)
 
 

@@ -58,26 +58,29 @@ def test_prometheus_answers_alerts_and_dashboards(tmp_path: Path, disk_count: in
             f"--storage.tsdb.path={tmp_path / 'series'}",
             f"--web.listen-address={LOOPBACK}:{port}",
         ]
-        with subprocess.Popen(command, stderr=subprocess.DEVNULL) as prometheus:
+        with (
+            subprocess.Popen(command, stderr=subprocess.DEVNULL) as prometheus,
+            httpx.Client() as client,
+        ):
             try:
-                _try_all(f"http://{LOOPBACK}:{port}")
+                _try_all(client, f"http://{LOOPBACK}:{port}")
             finally:
                 prometheus.terminate()
 
 
-def _try_all(prometheus: str) -> None:
+def _try_all(client: httpx.Client, prometheus: str) -> None:
     api = f"{prometheus}/api/v1"
 
     def ask(query: str) -> dict[str, Any]:
-        answer: dict[str, Any] = httpx.get(f"{api}/query?{urlencode({'query': query})}").json()
+        answer: dict[str, Any] = client.get(f"{api}/query?{urlencode({'query': query})}").json()
         return answer
 
     def rules() -> list[dict[str, Any]]:
-        groups = httpx.get(f"{api}/rules").json()["data"]["groups"]
+        groups = client.get(f"{api}/rules").json()["data"]["groups"]
         return [rule for group in groups for rule in group["rules"]]
 
     wait_until(
-        lambda: httpx.get(f"{prometheus}/-/ready").is_success, retry_on=httpx.TransportError
+        lambda: client.get(f"{prometheus}/-/ready").is_success, retry_on=httpx.TransportError
     )  # until then it's no JSON
     wait_until(
         lambda: ask("rucket_process_up > 0")["data"]["result"], retry_on=httpx.TransportError

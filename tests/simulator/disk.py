@@ -16,6 +16,7 @@ import posixpath
 import sys
 import zlib
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import DeviceError, StorageFullError
@@ -390,12 +391,10 @@ class SimulatedDisk:
         self.begin(f"list {path}")
         self._check_directory(path)
         names = self.device.names
-
-        def kind(name: str) -> EntryKind:
-            return EntryKind.DIRECTORY if names.is_directory(f"{path}/{name}") else EntryKind.FILE
-
         found = names.list_directory(path)
-        return [name for name in found if layout is None or layout.owns(name, kind(name))]
+        if layout is None:
+            return found
+        return [name for name in found if _owns(layout, name, names.is_directory(f"{path}/{name}"))]
 
     def rename(self, source: str, target: str) -> None:
         """See `Disk.rename`."""
@@ -470,3 +469,9 @@ class SimulatedDisk:
         if inode is None:
             raise FileNotFoundError(errno.ENOENT, path)
         return inode
+
+
+@lru_cache(maxsize=1 << 16)
+def _owns(layout: Layout, name: str, is_directory: bool) -> bool:  # noqa: FBT001
+    """Jobs list the same directories again and again."""
+    return layout.owns(name, EntryKind.DIRECTORY if is_directory else EntryKind.FILE)

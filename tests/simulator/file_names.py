@@ -25,9 +25,7 @@ class _Change(Generic[T]):
     """What a path names from now on; None: nothing."""
 
     paths: tuple[tuple[str, T | None], ...]
-
-    def touches_directory(self, directory: str) -> bool:
-        return any(posixpath.dirname(path) == directory for path, _ in self.paths)
+    directories: frozenset[str]
 
 
 class FileNames(Generic[T]):
@@ -68,7 +66,7 @@ class FileNames(Generic[T]):
 
     def change(self, *paths: tuple[str, T | None]) -> None:
         """Has paths name something else, all at once."""
-        change = _Change(paths)
+        change = _Change(paths, frozenset(posixpath.dirname(path) for path, _ in paths))
         self._unsynced.append(change)
         _execute(change, self._named)
         for path, named in paths:
@@ -81,14 +79,12 @@ class FileNames(Generic[T]):
     def sync_directory(self, directory: str) -> None:
         """Makes durable what has changed in a directory, and what that depends on."""
         while True:
-            wanted = [
-                place
-                for place, change in enumerate(self._unsynced)
-                if change.touches_directory(directory)
-            ]
-            if not wanted:
+            for place, change in enumerate(self._unsynced):
+                if directory in change.directories:
+                    self._sync_up_to(place)
+                    break
+            else:
                 return
-            self._sync_up_to(wanted[0])
 
     def _sync_up_to(self, place: int) -> None:
         change = self._unsynced[place]

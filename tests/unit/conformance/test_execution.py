@@ -137,7 +137,11 @@ def suite(tmp_path_factory: pytest.TempPathFactory) -> Suite:
     (directory / "s3tests" / "__init__.py").touch()
     (functional / "__init__.py").write_text(FUNCTIONAL)
     (functional / "test_s3.py").write_text(TESTS)
-    (directory / "pytest.ini").write_text("[pytest]\n")
+    # The real suite's environment lacks these plugins, which take seconds to load.
+    plugins = " ".join(
+        f"-p no:{name}" for name in ("anyio", "hypothesispytest", "locust", "rucket")
+    )
+    (directory / "pytest.ini").write_text(f"[pytest]\naddopts = {plugins}\n")
     return Suite(directory, "unknown", Path(sys.executable))
 
 

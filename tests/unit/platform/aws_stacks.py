@@ -1,13 +1,12 @@
 """Stack files for `infra/aws`, and a function that runs the program against mocks."""
 
 import json
-import subprocess
-import sys
 from pathlib import Path
 
 import yaml
 
 from tests.support.paths import REPOSITORY
+from tests.unit.platform.forked_programs import run_engineless
 
 OPERATOR, CLIENTS = "203.0.113.7/32", "198.51.100.0/24"
 SETTINGS = {
@@ -34,8 +33,4 @@ def stack_config(config, settings=None, /, **topology):
 
 def run_program(config, **scenario):
     """Return the report of `engineless_aws`, whose docstring describes the scenario."""
-    argument = json.dumps({"config": config, **scenario})
-    command = [sys.executable, "-m", "tests.unit.platform.engineless_aws", argument]
-    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
-    assert result.returncode == 0, result.stderr
-    return json.loads(result.stdout)
+    return run_engineless("aws", json.dumps({"config": config, **scenario}))

@@ -13,6 +13,7 @@ import pytest
 import rucket_platform
 from rucket_platform.settings_file.stack_fields import sections
 from tests.support.paths import REPOSITORY
+from tests.unit.platform.forked_programs import run_engineless
 
 EXAMPLE = REPOSITORY / "docs/examples/pulumi/__main__.py"
 _ROW = re.compile(r"^\| `(rucket[\w.]*)` \|([^|]*)\|", re.MULTILINE)
@@ -50,8 +51,7 @@ PUBLISHED = names_in(_ROW, (REPOSITORY / "docs/reference/python-api.md").read_te
 
 
 def run(*arguments):
-    command = [sys.executable, "-m", "tests.unit.platform.engineless_program", *arguments]
-    return json.loads(subprocess.check_output(command, cwd=REPOSITORY))
+    return run_engineless("program", *arguments)
 
 
 def test_the_example_declares_the_same_two_replicating_regions_as_a_stack_file():

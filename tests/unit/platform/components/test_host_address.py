@@ -1,8 +1,5 @@
 """Hosts that the same program makes: their addresses are known once they exist."""
 
-import json
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -24,14 +21,13 @@ from rucket_platform.provider.services.monitoring import MonitoringKind, Monitor
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.topology import Host
 from tests.unit.platform.engineless_machines import HOST_KEY
+from tests.unit.platform.forked_programs import run_engineless
 from tests.unit.platform.hosts.fake_hosts import needs, ssh
 
 
 def told(command: str) -> dict[str, Any]:
     """What the provider is given by `up` or `preview`, and what the program says."""
-    program = [sys.executable, "-m", "tests.unit.platform.engineless_machines", command]
-    answer: dict[str, Any] = json.loads(subprocess.check_output(program))
-    return answer
+    return run_engineless("machines", command)
 
 
 def test_nodes_are_deployed_to_machines_that_the_same_up_makes() -> None:

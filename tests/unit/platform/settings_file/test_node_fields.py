@@ -1,8 +1,6 @@
 """Devices and settings of single nodes, and the Alertmanagers of a stack."""
 
 import json
-import subprocess
-import sys
 import tomllib
 
 import pytest
@@ -11,6 +9,7 @@ from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.device_section import device_settings
 from rucket_platform.settings_file.server_config import ServerSettings, render
 from rucket_platform.settings_file.stack_config import read_topology
+from tests.unit.platform.forked_programs import run_engineless
 from tests.unit.platform.topologies import contained, members, node, region, topology
 
 NODE = "regions[0].nodes[0]"
@@ -32,13 +31,10 @@ def test_a_nodes_settings_override_the_regions_key_by_key():
 
 def test_a_nodes_settings_reach_only_its_own_container():
     changes = region(nodes=members(1, 2, 3, settings={"cluster": {"weight": 2}}))
-    module = "tests.unit.platform.engineless_deployment"
 
-    printed = subprocess.check_output(
-        [sys.executable, "-m", module, "containers", json.dumps(changes)]
-    )
+    resources = run_engineless("deployment", "containers", json.dumps(changes))
 
-    first, second = (json.loads(printed)[f"Node eu-eu-{number}"] for number in (1, 2))
+    first, second = (resources[f"Node eu-eu-{number}"] for number in (1, 2))
     assert first["image"] == "rucket:latest"
     assert first["sections"]["cluster"]["weight"] == 2
     assert first["sections"]["cluster"]["node_id"] == "eu-1"

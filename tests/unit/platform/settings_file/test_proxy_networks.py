@@ -2,8 +2,6 @@
 
 import json
 import socket
-import subprocess
-import sys
 from dataclasses import replace
 from typing import Any
 
@@ -18,6 +16,7 @@ from rucket_platform.settings_file import server_config
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
 from rucket_platform.substrates import containers
 from rucket_platform.topology import Host, Region, Topology
+from tests.unit.platform.forked_programs import run_engineless
 from tests.unit.platform.hosts.front_inputs import KIND, inputs
 from tests.unit.platform.resource_inputs import given
 
@@ -78,9 +77,7 @@ def test_nodes_on_hosts_know_the_fronts_of_all_regions() -> None:
 )
 def test_a_front_may_be_on_a_machine_that_the_same_up_makes(command: str, server: Any) -> None:
     """It is known by both its addresses."""
-    program = [sys.executable, "-m", "tests.unit.platform.engineless_machines", command, "guarded"]
-
-    resources = json.loads(subprocess.check_output(program))["given"]
+    resources = run_engineless("machines", command, "guarded")["given"]
 
     assert resources["HostNode eu-eu-a"]["sections"]["server"] == server
 

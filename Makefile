@@ -8,16 +8,15 @@ SHELL := /bin/bash
 PYTHON ?= python3
 STACK ?= local
 PYTEST ?= .venv/bin/python -m pytest
-QUICK_TESTS := $(addprefix tests/functional/test_,cluster.py objects.py buckets.py listing.py multipart.py versions.py auth.py) \
-	$(addprefix tests/unit/,model policy state service wire jobs) tests/golden \
-	$(addprefix tests/test_,documentation.py tidy.py blob_removal.py locks.py workflows.py)
+DOCUMENTATION_TESTS := $(addprefix tests/test_,documentation.py terminology.py workflows.py)
 DEPLOYMENT_TESTS := $(addprefix tests/,deploy containers charts kubernetes hosts installed release)
 # SLOW=skip omits the tests that are marked as slow, and SLOW=only runs only those tests.
 SLOW := include
 MARKS_include := not long
 MARKS_skip := not long and not slow
 MARKS_only := not long and slow
-SELECTION = -m "$(or $(MARKS_$(SLOW)),$(error SLOW must be include, skip or only))"
+MARKS = $(or $(MARKS_$(SLOW)),$(error SLOW must be include, skip or only))
+SELECTION = -m "$(MARKS)"
 # SHARD=2/4 runs the second quarter of a long suite.
 SHARDING = $(if $(SHARD),-p tests.support.shards --shard $(SHARD))
 DEPLOYING := -n 2 --dist loadfile --timeout 900
@@ -33,7 +32,7 @@ up: .venv/installed ## Deploy a stack with `pulumi up` and print its endpoints (
 	@$(RUCKETCTL) up --stack $(STACK)
 
 .PHONY: verify
-verify: .venv/installed ## Check the deployed stack within three minutes
+verify: .venv/installed ## Check the deployed stack
 	@$(RUCKETCTL) verify --stack $(STACK) $(ARGS)
 
 .PHONY: status
@@ -62,11 +61,11 @@ chaos: .venv/installed ## Inject faults under load: make chaos [SCENARIOS="kill-
 
 .PHONY: test
 test: .venv/installed ## Set up and run the quick suite: unit tests, a real server and a real cluster
-	@$(PYTEST) $(QUICK_TESTS) -n 2 --dist loadfile
+	@$(PYTEST) $$(<tests/quick_suite.txt) -m quick -n 2 --dist loadfile
 
 .PHONY: test-all
 test-all: .venv/installed ## Run the remaining tests, except deployments: simulations, power cuts, real clients
-	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio tests/postgres) -p tests.support.scheduling -n 3 --no-loadscope-reorder $(SELECTION) $(SHARDING)
+	@$(PYTEST) tests $(addprefix --ignore ,$(DOCUMENTATION_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio tests/postgres) -p tests.support.scheduling -n 3 --no-loadscope-reorder -m "$(MARKS) and not quick" $(SHARDING)
 
 .PHONY: check
 check: lint types layers ## Run lint, types and layers

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import functools
 import gc
 import os
 import signal
@@ -11,6 +12,8 @@ import threading
 
 import pytest
 from hypothesis import settings
+
+from rucket.cluster import straws
 
 # A time limit per example would judge the machine, not the code.
 settings.register_profile("rucket", deadline=None, derandomize=True)
@@ -45,6 +48,9 @@ if threading.current_thread() is threading.main_thread():
     # A shell has what it runs in the background ignore Ctrl-C, and all that is started from there.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+straws.sip_hash = functools.lru_cache(maxsize=1 << 18)(straws.sip_hash)
+"""All simulated and in-process nodes compute the same hashes for their placement."""
+
 _LIBC = ctypes.CDLL(None)
 
 gc.disable()
@@ -58,6 +64,7 @@ def anyio_backend():
 
 def pytest_configure(config):
     config.pluginmanager.import_plugin("tests.support.allowed_skips")
+    config.pluginmanager.import_plugin("tests.support.quick_suite")
 
 
 def pytest_collection_finish() -> None:

@@ -46,7 +46,7 @@ chart-files: .venv/installed ## Update the chart's copies of the alerts and dash
 
 .PHONY: docs
 docs: .venv/installed site ## Build the documentation site, and check its links, commands, settings, metrics and terms
-	@$(PYTEST) tests/test_documentation.py tests/test_terminology.py tests/test_workflows.py
+	@$(PYTEST) $(DOCUMENTATION_TESTS)
 
 .PHONY: docs-pages
 docs-pages: .venv/installed ## Regenerate the alerts and the references for settings, metrics, the CLI, S3 operations and the admin API

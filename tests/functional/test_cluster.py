@@ -177,6 +177,7 @@ def _ask_for_what_is_here(params: dict[str, Any], **_: object) -> None:
     params["headers"]["x-rucket-consistency"] = "local"
 
 
+@pytest.mark.thorough
 def test_without_a_majority_nothing_is_promised(cluster: Cluster) -> None:
     """Soon, and clearly, unless a reader asks for no promise; and all goes on by itself when the
     others are back.
@@ -221,6 +222,7 @@ def test_without_a_majority_nothing_is_promised(cluster: Cluster) -> None:
     cluster.client("two").put_object(Bucket="shared", Key="after", Body=b"x")
 
 
+@pytest.mark.thorough
 def test_a_server_with_data_becomes_the_first_of_a_cluster_and_goes_on_alone(
     tmp_path: Path,
 ) -> None:
@@ -255,6 +257,7 @@ def test_a_server_with_data_becomes_the_first_of_a_cluster_and_goes_on_alone(
         client.put_object(Bucket="old", Key="newer", Body=b"x")
 
 
+@pytest.mark.thorough
 def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
     """From three to five nodes and back to four, while it is used; nothing is missing at any
     time.
@@ -304,6 +307,7 @@ def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
         check("three")
 
 
+@pytest.mark.thorough
 def test_after_a_node_has_left_any_two_others_may_be_lost(tmp_path: Path) -> None:
     """Of five nodes four are left, and what had five fragments has four: an object, and a part of
     an upload under way.
@@ -347,6 +351,7 @@ def test_after_a_node_has_left_any_two_others_may_be_lost(tmp_path: Path) -> Non
                 cluster.servers[name].wait_ready()
 
 
+@pytest.mark.thorough
 def test_what_is_left_of_a_large_cluster_begins_anew(tmp_path: Path) -> None:
     """Two of four nodes are lost for good; the others have all that there was."""
     names = ("one", "two", "three", "four")

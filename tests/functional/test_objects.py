@@ -233,6 +233,7 @@ def test_deleting_succeeds_whether_it_is_there(s3: S3Client, bucket: str) -> Non
         s3.get_object(Bucket=bucket, Key="key")
 
 
+@pytest.mark.thorough
 def test_a_thousand_objects_are_deleted_at_once(s3: Any, bucket: str) -> None:
     """Those that aren't there are reported as deleted, too."""
     keys = [f"key{number:04}" for number in range(1000)]

@@ -35,6 +35,7 @@ def _check(server: RucketProcess, expected: dict[str, Any]) -> None:
             assert now == then, name
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", _RELEASES)
 def test_a_data_directory_of_a_release_opens_whole(tmp_path: Path, release: str) -> None:
     """Its server was killed; this one answers the same, takes writes, and finds nothing wrong."""
@@ -53,6 +54,7 @@ def test_a_data_directory_of_a_release_opens_whole(tmp_path: Path, release: str)
     assert identity["format_version"] == DATA_DIRECTORY_FORMAT_VERSION
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", _RELEASES)
 def test_a_backup_of_a_release_is_restored(tmp_path: Path, release: str) -> None:
     """And serves what it shows."""
@@ -66,6 +68,7 @@ def test_a_backup_of_a_release_is_restored(tmp_path: Path, release: str) -> None
         _check(server, expected)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", _RELEASES)
 def test_an_index_of_a_release_is_built_again(tmp_path: Path, release: str) -> None:
     """From its checkpoint and its log."""

@@ -199,6 +199,7 @@ def test_an_interrupted_restore_is_no_data_directory(data_dir: Path, target: Pat
         restore(target, restored, no_progress)
 
 
+@pytest.mark.thorough
 def test_a_restore_onto_devices_is_begun_again_in_an_empty_data_directory(
     data_dir: Path, target: Path, tmp_path: Path
 ) -> None:

@@ -39,6 +39,7 @@ def _losses(data_dir: Path, rows_per_look: int) -> list[LostObject]:
             return found
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("rows_per_look", [1, 3, 2000])
 def test_all_that_have_bytes_on_a_device_are_lost_with_it(
     image: Image, tmp_path: Path, rows_per_look: int

@@ -112,6 +112,7 @@ async def recover_long_ago(deployment, old, mistake="overwrite"):
     await old.start_empty(snapshot)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("names", [("eu", "us"), ("eu", "us", "ap")])
 @pytest.mark.parametrize("old_name", ["eu", "us"])
 @pytest.mark.parametrize("is_compared", [False, True])

@@ -140,6 +140,7 @@ def world() -> Iterator[World]:
     made.scheduler.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("yields", "is_saturated", "step_s", "runs_s"),
     [
@@ -362,6 +363,7 @@ def _holds(world):
     return [(each.reason, each.scope, each.command) for each in status.holds]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("error", "state", "command"),
     [
@@ -432,6 +434,7 @@ def test_a_new_leader_lists_the_lost_grants_within_seconds(world):
     world.run(job, scenario())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("result", "idle_pause_s", "calls"),
     [

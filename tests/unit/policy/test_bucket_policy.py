@@ -212,6 +212,7 @@ def test_a_condition_may_be_about_some_of_the_actions(actions):
     check_policy(document(**actions, Condition=TAGGED), "bucket")
 
 
+@pytest.mark.thorough
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(),

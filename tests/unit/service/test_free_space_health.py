@@ -1,10 +1,13 @@
 """The readiness of a node whose devices fill up."""
 
+import pytest
+
 from rucket.model.errors import OperatingError
 from rucket.service.health_checks import CHECK_INTERVAL_S, CapacityHealth
 from tests.simulator.single_process import Run
 
 
+@pytest.mark.thorough
 def test_a_gateway_that_is_rarely_checked_answers_by_the_present_state():
     """Otherwise a node with many gateways would be ready and not, by turns."""
     run, state = Run(), "room"

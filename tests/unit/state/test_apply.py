@@ -69,6 +69,7 @@ def _digest(rows: Dump) -> str:
     return hashlib.sha256(repr(rows).encode()).hexdigest()
 
 
+@pytest.mark.thorough
 @EXAMPLES
 @given(command_logs())
 def test_every_command_has_an_outcome_and_leaves_the_rows_in_order(
@@ -86,6 +87,7 @@ def test_every_command_has_an_outcome_and_leaves_the_rows_in_order(
         assert applied_position(index) == (entry.sequence_number, entry.hlc)
 
 
+@pytest.mark.thorough
 @EXAMPLES
 @given(command_logs(), st.lists(st.integers(1, 9), min_size=1, max_size=9))
 def test_batches_make_no_difference(commands: list[Command], batch_sizes: list[int]) -> None:
@@ -95,6 +97,7 @@ def test_batches_make_no_difference(commands: list[Command], batch_sizes: list[i
     assert replay(entries, batch_sizes) == replay(entries, [1]) == replay(entries, [len(entries)])
 
 
+@pytest.mark.thorough
 @EXAMPLES
 @given(command_logs(), st.data())
 def test_a_replay_answers_what_was_answered(commands: list[Command], data: st.DataObject) -> None:
@@ -111,6 +114,7 @@ def test_a_replay_answers_what_was_answered(commands: list[Command], data: st.Da
     assert dump(again) == dump(through)
 
 
+@pytest.mark.thorough
 @EXAMPLES
 @given(command_logs())
 def test_a_refused_command_changes_nothing(commands: list[Command]) -> None:
@@ -154,6 +158,7 @@ def scripted_digest() -> str:
     return _digest(replay(_scripted_log(), [64]))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("hash_seed", ["0", "1", "4242"])
 def test_hash_seed_changes_nothing(hash_seed: str) -> None:
     """No order of a set or dictionary of strings gets into the rows."""

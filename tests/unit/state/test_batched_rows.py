@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +29,7 @@ ACTIONS = st.lists(
 )
 
 
+@pytest.mark.thorough
 @given(ACTIONS, ACTIONS)
 def test_reads_and_rows_are_those_of_a_transaction(
     before: list[tuple[object, ...]], actions: list[tuple[object, ...]]

@@ -57,6 +57,7 @@ def test_a_repeated_command_happens_once_and_is_answered_as_before() -> None:
     assert found.hlc == first.hlc
 
 
+@pytest.mark.thorough
 def test_the_newest_outcomes_are_kept_and_old_ones_go_many_at_a_time() -> None:
     """In the rows as in memory, which agree on what is kept."""
     index, recent = _filled(_FULL - 1)
@@ -82,6 +83,7 @@ def test_enough_are_kept_and_not_many_more(sequence_number: int) -> None:
     assert oldest_retained(sequence_number) <= oldest_retained(sequence_number + 1)
 
 
+@pytest.mark.thorough
 def test_rows_are_the_same_with_and_without_restarts() -> None:
     """Whichever commands are repeated, where old ones are forgotten or not."""
     numbers = [1, 2, 3, 2, 4, 1, *range(5, _FULL - 4)]

@@ -269,6 +269,7 @@ def _without_backoff(monkeypatch):
     monkeypatch.setattr(immediate_reads, "SKIPPED_COUNT_MAX", 0)
 
 
+@pytest.mark.thorough
 async def test_random_histories_give_identical_responses_and_reports():
     histories = [await run_history(seed, 100) for seed in range(3)]
 

@@ -241,6 +241,7 @@ async def test_reads_whose_changes_cannot_be_detected_are_not_recorded():
             index.snapshot()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("padding", [0, 4000])
 async def test_clients_cannot_grow_the_cache_beyond_its_limit(padding, monkeypatch):
     limit_bytes = 128 * 1024

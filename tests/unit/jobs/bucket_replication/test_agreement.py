@@ -1,5 +1,6 @@
 """Whatever happens on the way, the newest version of each key is the same in both buckets."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -65,6 +66,7 @@ async def _newest(world, bucket, key):
     return versions[0].etag, versions[0].tags
 
 
+@pytest.mark.thorough
 @settings(max_examples=150)
 @given(st.lists(_EVENTS, max_size=25))
 def test_both_buckets_agree_in_the_end(events):

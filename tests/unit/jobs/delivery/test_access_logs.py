@@ -89,6 +89,7 @@ async def test_nothing_that_a_client_sends_makes_a_line_of_its_own() -> None:
 TEXTS = st.text(st.characters(max_codepoint=255), max_size=40)
 
 
+@pytest.mark.thorough
 @settings(max_examples=200)
 @given(
     operation=st.sampled_from(["GetObject", "CopyObject", "Unknown", "UploadPartCopy", "Website"]),

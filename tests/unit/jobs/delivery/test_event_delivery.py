@@ -258,6 +258,7 @@ def test_the_backlog_grows_while_a_sink_is_away(world: _World) -> None:
     assert len(world.keys()) == 3
 
 
+@pytest.mark.thorough
 def test_positions_are_noted_once_a_second(world: _World) -> None:
     """Or after many records; and not at all where nothing has happened since but such notes."""
 

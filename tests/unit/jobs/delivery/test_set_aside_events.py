@@ -195,6 +195,7 @@ async def test_a_retired_target_leaves_no_events_behind():
     assert world.rows == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(8))
 async def test_every_event_arrives_in_order_despite_competing_leaders(seed):
     choose, world = random.Random(seed).choice, await Scenario().start()

@@ -88,6 +88,7 @@ def _key_ids(world: World) -> set[bytes]:
     }
 
 
+@pytest.mark.thorough
 def test_a_rotation_leaves_nothing_under_the_previous_key(world: World) -> None:
     """Objects, uploads; neither stamps nor bytes change."""
     before = find(world, KEYS[50])
@@ -107,6 +108,7 @@ def test_a_rotation_leaves_nothing_under_the_previous_key(world: World) -> None:
         assert world.run(read(world, key)) == content(500 + 10 * number)
 
 
+@pytest.mark.thorough
 def test_a_rotation_goes_on_where_it_was_interrupted(world: World) -> None:
     """The node went away; and a new process begins anew, with little to do."""
     rotation = _rotation(world)
@@ -128,6 +130,7 @@ def test_a_rotation_goes_on_where_it_was_interrupted(world: World) -> None:
     assert again.rewrapped_count == 0
 
 
+@pytest.mark.thorough
 def test_an_object_that_changes_meanwhile_keeps_its_new_bytes(world: World) -> None:
     """The command that saw the old ones has no effect; the row is looked at again."""
     rotation = _rotation(world)
@@ -158,6 +161,7 @@ def _overwriting(world: World, key: str) -> Record:
     )
 
 
+@pytest.mark.thorough
 def test_parts_of_an_upload_that_was_rewrapped_still_belong_to_it(world: World) -> None:
     """Its data key is the same."""
     name = _begin(world)
@@ -175,6 +179,7 @@ def test_parts_of_an_upload_that_was_rewrapped_still_belong_to_it(world: World) 
     assert after.initiated_hlc == before.initiated_hlc
 
 
+@pytest.mark.thorough
 def test_a_row_under_an_unknown_key_is_counted_and_passed_over(world: World) -> None:
     """So that no key is given up while something may need it."""
     world.use(ObjectEncryption(ring(9), is_enabled=True))

@@ -152,6 +152,7 @@ def _small_steps(monkeypatch):
     monkeypatch.setattr(key_rotation, "ROWS_PER_STEP", 3)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(12))
 def test_a_key_is_retired_only_when_no_row_uses_it_although_rows_move(seed):
     server, rng, names = Server(version=5), random.Random(seed), "abcdefghijkl"

@@ -92,6 +92,7 @@ def test_nothing_is_looked_at_again_while_the_floor_stands(world: World) -> None
     assert len(world.blobs.finished) == 5
 
 
+@pytest.mark.thorough
 def test_more_than_a_batch_goes_in_one_pass(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Batch by batch, past what has to stay."""
     monkeypatch.setattr(garbage, "_BATCH_SIZE", 50)
@@ -186,6 +187,7 @@ class _CountedSnapshot:
         return self._snapshot.scan(table, start, stop, limit)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("candidates_max", "searches"), [(100_000, 1), (4000, 2)])
 def test_orphans_are_searched_for_once(world: World, candidates_max: int, searches: int) -> None:
     """Not once for each few of them; only what doesn't fit into memory takes another search."""
@@ -247,6 +249,7 @@ def test_garbage_is_removed_from_all_devices_at_once(world, monkeypatch):
     assert world.gateway.clock.monotonic_s() - started_s < 30  # `run` adds ten seconds.
 
 
+@pytest.mark.thorough
 def test_a_step_releases_as_many_deferred_blobs_as_it_can_remove(world):
     world.put_of_blobs("key", [content(10, salt=number) for number in range(450)])
     world.run(delete_object(world.gateway, world.bucket, Deletion("key")))

@@ -242,6 +242,7 @@ def test_what_can_not_be_read_or_spread_now_waits(refitted: _Refitted) -> None:
     assert refitted.bodies(Table.OBJECTS) == before
 
 
+@pytest.mark.thorough
 def test_who_has_nothing_to_do_hardly_looks(refitted: _Refitted) -> None:
     """Ever less often, and at once when nodes have come or gone, or it leads again."""
 

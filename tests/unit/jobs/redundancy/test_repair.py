@@ -99,10 +99,12 @@ def test_repair_uses_all_threads_without_clients():
     assert Node().mib_per_s() > 0.95 * THREAD_COUNT * THREAD_MIB_PER_S
 
 
+@pytest.mark.thorough
 def test_clients_that_are_not_affected_do_not_hold_repair_back():
     assert Node().mib_per_s(lambda _: 1, duration_s=60) > 0.7 * THREAD_COUNT * THREAD_MIB_PER_S
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_on_another_node_at_most_doubles(seed):
     node = Node(seed)
@@ -125,6 +127,7 @@ def test_a_blob_without_a_spare_does_not_yield():
     assert not any(each.may_yield for each in node.results)
 
 
+@pytest.mark.thorough
 def test_repair_with_priority_ignores_the_clients_but_not_an_explicit_limit():
     rate = Node().mib_per_s(severe, duration_s=5, has_priority=True)
     limited = Node().mib_per_s(severe, limit=10 * MIB, duration_s=5, has_priority=True)
@@ -132,6 +135,7 @@ def test_repair_with_priority_ignores_the_clients_but_not_an_explicit_limit():
     assert (rate, limited) == pytest.approx((THREAD_COUNT * THREAD_MIB_PER_S, 10))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_urgent", [False, True])
 @pytest.mark.parametrize("mib_per_s", [0.25, 10, 100])
 def test_an_explicit_limit_is_reached_but_not_exceeded(mib_per_s, is_urgent):

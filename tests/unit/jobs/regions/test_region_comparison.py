@@ -70,6 +70,7 @@ async def _resolve(deployment, region, action, key=""):
     return await region.verify()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("event", ["removed", "emptied", "restored", "interval"])
 async def test_changes_that_reached_one_survivor_reach_the_other(event):
     async with empty_regions(THREE) as (deployment, ap, eu, us):
@@ -143,6 +144,7 @@ async def _change_at_random(region, generator):
             await region.put(key, etag=value)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(12))
 async def test_comparisons_alone_make_diverged_regions_equal(seed, monkeypatch):
     generator = random.Random(seed)
@@ -180,6 +182,7 @@ async def test_a_scan_finds_every_version_that_moves_between_tables(limit):
         assert [each for each in found if each in everything] == everything
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("versioning", ["", "Enabled"])
 async def test_the_operator_decides_gaps_that_may_be_old_deletions(versioning):
     async with empty_regions(THREE) as (deployment, ap, eu, us):

@@ -50,6 +50,7 @@ async def test_a_version_is_sent_although_its_blob_is_replaced(size_bytes, move_
         assert await pair.claims_no_lag()
 
 
+@pytest.mark.thorough
 @each_size
 @each_version
 @pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
@@ -164,6 +165,7 @@ async def test_a_region_that_returns_empty_between_two_handshakes_is_filled():
         assert pair.peer.objects == pair.objects
 
 
+@pytest.mark.thorough
 @each_version
 @pytest.mark.parametrize("seed", range(15))
 async def test_claims_hold_amid_random_faults(seed, version):
@@ -197,6 +199,7 @@ async def test_claims_hold_amid_random_faults(seed, version):
         assert await pair.claims_no_lag()
 
 
+@pytest.mark.thorough
 @each_size
 @each_version
 async def test_versions_that_a_full_region_refuses_arrive_once_it_has_space(size_bytes, version):

@@ -401,6 +401,7 @@ def test_a_cluster_node_is_charged_only_for_the_blobs_that_it_holds() -> None:
     assert durations_s[0] < durations_s[1] / 4
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("first_share", [0.0, 0.3, 0.9999])
 def test_a_cluster_node_verifies_each_held_blob_once_in_every_cycle(first_share: float) -> None:
     scrub = ScrubWorld(is_member=True, first_share=first_share)

@@ -44,6 +44,7 @@ def _small_objects(count):
     return scrub
 
 
+@pytest.mark.thorough
 def test_the_automatic_rate_allows_for_many_small_objects():
     scrub = _small_objects(1000)
 
@@ -51,6 +52,7 @@ def test_the_automatic_rate_allows_for_many_small_objects():
     assert max(scrub.watcher.durations) < 1
 
 
+@pytest.mark.thorough
 def test_a_cycle_that_is_running_late_speeds_up(monkeypatch):
     scrub = _small_objects(1000)
     monkeypatch.setattr(scrub_pace, "_VERSION_COST_BYTES", 110 * 1024)

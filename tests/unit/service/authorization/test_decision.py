@@ -314,6 +314,7 @@ def _passes(access: Access, bucket: BucketInfo, metadata: ObjectMetadata | None)
     return True
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(SEEDS))
 @pytest.mark.parametrize("kind", [_Generator, _SessionGenerator], ids=["users", "sessions"])
 def test_the_evaluator_says_what_the_documentation_does(seed: int, kind: type[_Generator]) -> None:
@@ -424,6 +425,7 @@ def _bucket_naming(caller: Caller, named: str, effect: str) -> reference.Bucket:
     return reference.Bucket("bucket", OWNER, [], {"Statement": [statement]})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", _CALLERS)
 @pytest.mark.parametrize("root", USERS[:2], ids=["same account", "cross account"])
 def test_every_combination_of_policies_decides_as_documented(kind: str, root: Caller) -> None:

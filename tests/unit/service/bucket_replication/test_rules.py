@@ -1,6 +1,7 @@
 """Which rules are about a version, held against every rule one after the other."""
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -84,6 +85,7 @@ def _bucket(spans):
     return BucketInfo(1, "bucket", "", 0, "", configurations={REPLICATION: stored})
 
 
+@pytest.mark.thorough
 @given(_spans(), st.text("ab", max_size=3), st.integers(0, 5), _TAGS, st.booleans())
 def test_of_the_rules_for_a_place_the_greatest_priority_counts(spans, key, hlc, tags, is_marker):
     """Whatever prefixes, tags and times they have."""

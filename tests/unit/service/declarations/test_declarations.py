@@ -326,6 +326,7 @@ class _Peer:
         return RegionHandshake(1, "eu", "eu", 0, told=told, authorization_epoch=20)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("told", "received_hlc"),
     [

@@ -262,6 +262,7 @@ async def _change_something(iam: Iam, choices: random.Random, account_id: str) -
     assert code in ("", "NoSuchEntity", "EntityAlreadyExists", "DeleteConflict", "LimitExceeded")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [*range(10), 36, 102])
 async def test_random_changes_converge_and_survive_a_restore(sites: Sites, seed: int) -> None:
     choices = random.Random(seed)

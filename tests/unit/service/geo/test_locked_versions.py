@@ -333,6 +333,7 @@ async def test_the_history_of_a_lock_does_not_grow_with_its_changes(sites):
     assert len(eu.find(version).history.changed) <= 8
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("way", ["version", "bucket", "overwrite"])
 async def test_the_comparison_returns_a_locked_version_and_then_finds_nothing(way):
     async with empty_regions(("eu", "us", "ap")) as (deployment, eu, us, ap):

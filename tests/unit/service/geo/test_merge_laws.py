@@ -173,6 +173,7 @@ def distinct_changes(states):
     return [[each] for each in changes.values()]
 
 
+@pytest.mark.thorough
 @seeds(15, 132, 240, 292)
 async def test_versions_tombstones_and_conflicts(sites, seed):
     chance = random.Random(seed)
@@ -199,6 +200,7 @@ async def test_versions_tombstones_and_conflicts(sites, seed):
         assert not live & hidden_versions(site).keys()
 
 
+@pytest.mark.thorough
 @seeds(10)
 async def test_bucket_settings(sites, seed):
     chance = random.Random(seed)
@@ -208,6 +210,7 @@ async def test_bucket_settings(sites, seed):
     await assert_regions_converge(regions, states)
 
 
+@pytest.mark.thorough
 @seeds(7, 116, 197, 201, 351)
 async def test_deleted_and_recreated_buckets(sites, seed):
     chance = random.Random(seed)
@@ -217,6 +220,7 @@ async def test_deleted_and_recreated_buckets(sites, seed):
     await assert_regions_converge(regions, states)
 
 
+@pytest.mark.thorough
 @seeds(10)
 async def test_buckets_that_are_deleted_while_in_use(sites, seed):
     """Restoring a bucket is a new change with a new timestamp, so only law 3 applies."""
@@ -226,6 +230,7 @@ async def test_buckets_that_are_deleted_while_in_use(sites, seed):
     await assert_regions_converge(regions, states)
 
 
+@pytest.mark.thorough
 @seeds(1, 11, 15)
 async def test_users_access_keys_and_entities(sites, seed):
     chance = random.Random(seed)
@@ -251,6 +256,7 @@ async def test_an_earlier_state_does_not_advance_the_deletion_of_an_iam_user(sit
     assert deleted_hlc_of(site.index, user.canonical_id) == deleted_hlc
 
 
+@pytest.mark.thorough
 async def test_the_histories_write_every_kind_of_entity(sites):
     chance, site = random.Random(0), await sites.add("eu")
     await (await SiteBucket(site).create()).configure(POLICY, b"{}")

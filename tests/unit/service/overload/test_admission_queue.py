@@ -78,6 +78,7 @@ def quantile(values, share):
     return sorted(values)[int(share * len(values))]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("factor", "refusal_s"), [(2, 1.3), (10, 0.01)])
 def test_overload_is_refused_while_the_rest_is_served_at_full_speed(gateway, factor, refusal_s):
     rate_per_s = factor * CAPACITY_PER_S
@@ -88,18 +89,21 @@ def test_overload_is_refused_while_the_rest_is_served_at_full_speed(gateway, fac
     assert quantile(gateway.shed_s["ann"], 0.5) < refusal_s
 
 
+@pytest.mark.thorough
 def test_a_large_flood_is_detected_before_its_requests_have_waited_for_a_second(gateway):
     gateway.run(gateway.offer("ann", 1500, 3000))
 
     assert max(gateway.shed_s["ann"]) < 0.8
 
 
+@pytest.mark.thorough
 def test_a_slow_server_does_not_accumulate_started_requests_while_it_sheds(gateway):
     gateway.run(gateway.offer("ann", 100, 3000, cpu_s=0.1))
 
     assert max(gateway.served_s["ann"][-50:]) < 4
 
 
+@pytest.mark.thorough
 def test_a_flood_from_many_users_is_shed_too(gateway):
     gateway.run(gateway.offer("user-{}", 500, 2000))
 
@@ -107,6 +111,7 @@ def test_a_flood_from_many_users_is_shed_too(gateway):
     assert max(max(each) for each in gateway.served_s.values()) < 2
 
 
+@pytest.mark.thorough
 def test_no_user_starves_among_many_steady_users(gateway):
     async def repeat(user):
         while gateway.now_s() < end_s:
@@ -119,6 +124,7 @@ def test_no_user_starves_among_many_steady_users(gateway):
     assert max(max(each) for each in gateway.served_s.values()) < 1
 
 
+@pytest.mark.thorough
 def test_shedding_ends_with_the_flood(gateway):
     gateway.run(gateway.offer("ann", 1000, 2000))
     gateway.shed_s.clear()
@@ -127,12 +133,14 @@ def test_shedding_ends_with_the_flood(gateway):
     assert not gateway.shed_s
 
 
+@pytest.mark.thorough
 def test_a_burst_of_one_second_is_not_shed_even_beyond_the_limit_for_concurrency(gateway):
     gateway.run(gateway.offer("ann", 1e6, 1000, cpu_s=0.001))
 
     assert len(gateway.served_s["ann"]) == 1000
 
 
+@pytest.mark.thorough
 def test_a_starved_server_sheds_nothing_while_few_requests_wait(gateway):
     gateway.run(gateway.offer("ann", 1e6, 128, cpu_s=0.2))
 
@@ -140,6 +148,7 @@ def test_a_starved_server_sheds_nothing_while_few_requests_wait(gateway):
     assert max(gateway.served_s["ann"]) > 20
 
 
+@pytest.mark.thorough
 def test_slow_clients_and_a_stalled_backend_are_not_overload(gateway):
     gateway.run(gateway.offer("ann", 1e6, 450, cpu_s=0, idle_s=10))
 
@@ -147,6 +156,7 @@ def test_slow_clients_and_a_stalled_backend_are_not_overload(gateway):
     assert max(gateway.served_s["ann"]) < 10.5
 
 
+@pytest.mark.thorough
 def test_slow_clients_are_not_shed_while_their_arrival_keeps_a_starved_cpu_busy(gateway):
     async def starve():
         gateway.is_starved = True
@@ -158,6 +168,7 @@ def test_slow_clients_are_not_shed_while_their_arrival_keeps_a_starved_cpu_busy(
     assert len(gateway.served_s["ann"]) == 450
 
 
+@pytest.mark.thorough
 def test_long_transfers_do_not_block_the_same_users_other_requests(gateway):
     gateway.is_starved = True
     gateway.run(
@@ -167,6 +178,7 @@ def test_long_transfers_do_not_block_the_same_users_other_requests(gateway):
     assert min(gateway.served_s["ann"]) < 0.1
 
 
+@pytest.mark.thorough
 def test_a_light_user_is_neither_shed_nor_queued_behind_a_flood(gateway):
     gateway.run(gateway.offer("ann", 1000, 6000), gateway.offer("bob", 5, 25, delay_s=1))
 
@@ -174,12 +186,14 @@ def test_a_light_user_is_neither_shed_nor_queued_behind_a_flood(gateway):
     assert quantile(gateway.served_s["bob"], 0.8) < 5 / CAPACITY_PER_S
 
 
+@pytest.mark.thorough
 def test_two_floods_get_equal_shares(gateway):
     gateway.run(gateway.offer("ann", 1000, 5000), gateway.offer("bob", 200, 1000))
 
     assert len(gateway.served_s["bob"]) > 0.7 * len(gateway.served_s["ann"])
 
 
+@pytest.mark.thorough
 def test_an_administrator_does_not_wait_behind_their_own_flood(gateway):
     gateway.run(
         gateway.offer("root", 1000, 3000, idle_s=0.5),
@@ -189,6 +203,7 @@ def test_an_administrator_does_not_wait_behind_their_own_flood(gateway):
     assert sorted(gateway.served_s["root"])[4] < 0.01
 
 
+@pytest.mark.thorough
 def test_cancelled_requests_release_everything(gateway):
     async def cancel_all():
         requests = [gateway.tasks.spawn(gateway.request("ann"), "one") for _ in range(300)]

@@ -98,6 +98,7 @@ def test_memory_is_bounded_by_two_buffers(world: World) -> None:
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_size_known", [True, False], ids=["size known", "size unknown"])
 def test_the_memory_of_all_bodies_is_bounded(world: World, *, is_size_known: bool) -> None:
     """Many uploads at a time take 16 MiB, and a little each; every byte of them is kept."""

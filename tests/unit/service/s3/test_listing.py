@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -66,6 +67,7 @@ def run_node(keys: list[str], query: ListingQuery) -> tuple[ObjectPage, Node]:
     return asyncio.run(body())
 
 
+@pytest.mark.thorough
 @given(
     keys=KEYS,
     prefix=TEXTS,
@@ -92,6 +94,7 @@ def test_a_page_is_the_next_entries_after_its_start(
         assert page.next_after == candidates[limit - 1]
 
 
+@pytest.mark.thorough
 @given(
     keys=KEYS, prefix=TEXTS, delimiter=st.text(alphabet="ab/é", max_size=2), limit=st.integers(1, 7)
 )

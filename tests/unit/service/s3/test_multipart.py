@@ -357,6 +357,7 @@ def test_upload_ids_are_in_the_order_of_their_creation(world: World) -> None:
     assert first.upload_id < second.upload_id
 
 
+@pytest.mark.thorough
 def test_ten_thousand_parts_become_an_object(world: World) -> None:
     """The largest list of parts that there is."""
     name = begin(world)

@@ -121,6 +121,7 @@ _ENCRYPTIONS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("encryptions", _ENCRYPTIONS.values(), ids=_ENCRYPTIONS)
 @pytest.mark.parametrize("seed", range(4))
 def test_objects_are_what_was_last_written(

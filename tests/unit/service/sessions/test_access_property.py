@@ -171,6 +171,7 @@ class Run:
             )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("manages_iam", [False, True])
 @pytest.mark.parametrize(
     "seed", [*range(6), *(pytest.param(n, marks=pytest.mark.slow) for n in range(6, 40))]
@@ -183,6 +184,7 @@ def test_random_requests_never_open_a_protected_bucket(store, seed, manages_iam)
     assert len(run.callers) > 1, "the user must have obtained further credentials"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("manages_iam", "faults"),
     [

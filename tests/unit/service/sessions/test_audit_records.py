@@ -114,6 +114,7 @@ def _send_everywhere(store, text):
         session.do("SignOut")
 
 
+@pytest.mark.thorough
 def test_every_request_is_recorded_whatever_text_it_contains(store, log, monkeypatch):
     for module in (bucket_policy, identity_policy):  # Earlier releases stored such policies.
         monkeypatch.setattr(module, "check_unicode", lambda _: None)

@@ -216,6 +216,7 @@ def issuer(name, store, monkeypatch):
     return fake
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", PROVIDERS)
 @pytest.mark.parametrize("spell", [str, lambda text: text.rstrip("/")], ids=["exact", "no slash"])
 def test_conditions_on_the_providers_claims_allow_and_deny(store, issuer, spell):
@@ -237,6 +238,7 @@ def test_the_providers_groups_map_to_iam_groups(store, issuer):
     assert [session.get("a/1"), session.get("b/1")] == ["ok", "AccessDenied"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", INTERACTIVE)
 def test_login_assumes_a_role_through_the_device_flow(store, issuer, tmp_path):
     provider, secret = issuer.provider, tmp_path / "secret"

@@ -196,6 +196,7 @@ _STEPS = st.tuples(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=120, deadline=None)
 @given(st.lists(_STEPS, min_size=15, max_size=50))
 def test_every_decision_and_the_usage_match_a_model(steps) -> None:

@@ -47,6 +47,7 @@ def _seen(index: FakeIndex) -> object:
     return [(table, key, row and row[0]) for table, key, row in dump(index) if table in _SEEN]
 
 
+@pytest.mark.thorough
 @settings(max_examples=200)
 @given(command_logs())
 @example(

@@ -40,6 +40,7 @@ REVOCATIONS = {
 }
 
 
+@pytest.mark.thorough
 @each_release
 @pytest.mark.parametrize("action", REVOCATIONS)
 async def test_a_revocation_overtakes_objects(sites, version, action):

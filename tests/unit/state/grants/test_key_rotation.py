@@ -36,6 +36,7 @@ async def set_disabled(account, region, is_disabled):
     await set_user_disabled(region.site.gateway, account.user(region), is_disabled=is_disabled)
 
 
+@pytest.mark.thorough
 @each_version
 @pytest.mark.parametrize("path", ["lane", "rescan", "full sync"])
 @pytest.mark.parametrize("deactivates", [False, True])
@@ -107,6 +108,7 @@ async def test_a_rescan_sends_a_new_key_before_it_deletes_the_old_key(sites):
     assert key_ids[-2:] == ["ZKEY", account.ada.key_id]
 
 
+@pytest.mark.thorough
 @each_version
 @each_kind_of_key
 @pytest.mark.parametrize("is_key_first", [False, True])

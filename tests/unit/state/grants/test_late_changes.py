@@ -39,6 +39,7 @@ async def test_disabling_a_group_again_does_not_enable_it_in_an_earlier_state(si
     await account.assert_listings({"Users"}, USUAL)
 
 
+@pytest.mark.thorough
 @each_path
 @pytest.mark.parametrize("secret", [None, NEW.secret_access_key])
 @pytest.mark.parametrize(
@@ -71,6 +72,7 @@ async def test_a_new_service_key_works_if_only_its_secret_and_name_have_changed(
     await account.assert_listings({"Users"}, {"Users"})
 
 
+@pytest.mark.thorough
 @each_path
 @pytest.mark.parametrize("is_removal_pending", [False, True])
 async def test_a_removed_policy_does_not_cover_a_grant_that_arrives_with_it(

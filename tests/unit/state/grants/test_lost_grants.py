@@ -62,6 +62,7 @@ def holds(region):
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("write_count", [0, 30])
 @pytest.mark.parametrize("is_sync_first", [False, True])
 @pytest.mark.parametrize("owner_region", [0, 1])

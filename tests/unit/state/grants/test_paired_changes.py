@@ -63,6 +63,7 @@ each_change = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.thorough
 @each_change
 @pytest.mark.parametrize("path", ["each step", "lane", "rescan", "full sync"])
 async def test_a_permission_survives_its_replacement(sites, change, path):

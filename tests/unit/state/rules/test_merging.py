@@ -508,6 +508,7 @@ def test_a_bucket_that_was_empty_everywhere_is_gone_everywhere():
     assert find_bucket(eu.index, "bucket").owner_id == OTHER_OWNER_ID
 
 
+@pytest.mark.thorough
 @settings(max_examples=150)
 @given(seed=st.integers(0, 2**32), region_count=st.integers(2, 3), is_versioned=st.booleans())
 def test_regions_agree_in_whatever_order_they_hear_of_each_other(seed, region_count, is_versioned):

@@ -226,6 +226,7 @@ def test_parts_of_many_blobs_count_as_many(log: AppliedLog) -> None:
     assert len(log.garbage()) == LIMIT * (LIMIT // 10)
 
 
+@pytest.mark.thorough
 @settings(max_examples=100, suppress_health_check=[HealthCheck.too_slow])
 @given(command_logs(), st.integers(1, 4))
 def test_nothing_stays_for_ever(commands: list[Command], limit: int) -> None:

@@ -123,6 +123,7 @@ _STEPS = st.one_of(
 )
 
 
+@pytest.mark.thorough
 @given(st.lists(_STEPS, max_size=25))
 def test_versions_are_those_of_a_naive_list(steps):
     """Whatever is written, deleted and removed, and however versioning changes meanwhile."""

@@ -101,6 +101,7 @@ async def test_head_is_answered_like_get_unless_the_handler_authorizes():
             assert (await root.request("HEAD", path)).status == expected, path
 
 
+@pytest.mark.thorough
 async def test_an_action_allows_its_own_routes_and_no_others() -> None:
     setting = Setting()
     user = await user_below(setting, ROOT.name)

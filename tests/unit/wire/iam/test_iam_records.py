@@ -192,6 +192,7 @@ async def _one_of_each(iam: Iam) -> dict[str, Any]:
     }
 
 
+@pytest.mark.thorough
 async def test_every_action_needs_exactly_its_own_permission(sites: Sites) -> None:
     _, iam = await _start(sites)
     values, ada = await _one_of_each(iam), await iam.new_user("ada")
@@ -314,6 +315,7 @@ async def test_policy_versions_follow_the_rules_of_aws(sites: Sites) -> None:
     assert await iam.error_of("GetPolicy", **policy) == "NoSuchEntity"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [1, 2, len(MANAGED_POLICIES), 100])
 async def test_every_list_is_complete_at_any_page_size(
     sites: Sites, monkeypatch: pytest.MonkeyPatch, size: int

@@ -54,6 +54,7 @@ def test_who_has_no_certificate_is_not_answered(node: Node) -> None:
     connection.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("method", "path", "body", "headers", "status", "reason"),
     [

@@ -119,6 +119,7 @@ def test_a_user_who_may_rotate_keys_can_choose_only_their_own_secret(store: Stor
     assert (ada.get(), Caller(store, "ada", "new-secret").get()) == ("SignatureDoesNotMatch", "ok")
 
 
+@pytest.mark.thorough
 def test_no_route_is_open_to_a_requester_without_permissions(store: Store) -> None:
     _user(store, "ada", "readonly")
     _service_account(store, "ada")

@@ -189,6 +189,7 @@ def _is_unconfigured(answer: Answer) -> bool:
     return answer.error_code.endswith(expected)
 
 
+@pytest.mark.thorough
 async def test_whoever_may_is_served_and_nobody_else() -> None:
     """All operations on buckets and objects."""
     world = _World()
@@ -245,6 +246,7 @@ def _described() -> Iterator[Operation]:
         yield copying._replace(needs=(*copying.needs, ("s3:GetObject", "mine")))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("place", PLACES)
 async def test_an_iam_user_may_do_exactly_what_a_policy_allows(place: str) -> None:
     world = _World()

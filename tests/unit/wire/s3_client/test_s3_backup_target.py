@@ -365,6 +365,7 @@ def _race(conditions: str, seed: int) -> list[S3BackupTarget]:
     return [target for target, _ in winners]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("conditions", _CONDITIONS)
 def test_simultaneous_backups_have_exactly_one_winner(conditions: str) -> None:
     """This holds for any order of their requests, with or without conditional writes."""

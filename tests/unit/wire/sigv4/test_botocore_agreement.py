@@ -121,6 +121,7 @@ def test_signed_put_is_accepted(
     )
 
 
+@pytest.mark.thorough
 @given(prefix=st.text(max_size=40), delimiter=st.text(max_size=3), token=st.text(max_size=9))
 def test_signed_list_is_accepted(wire: Wire, prefix: str, delimiter: str, token: str) -> None:
     """Any text in the parameters of a listing."""

@@ -33,6 +33,7 @@ st.register_type_strategy(str, _TEXT)
 st.register_type_strategy(int, st.integers(-(2**63), 2**63 - 1))
 
 
+@pytest.mark.thorough
 @settings(max_examples=40)
 @given(st.sampled_from(_KINDS).flatmap(st.from_type))
 def test_what_is_written_is_read_and_stored_as_it_was(configuration):

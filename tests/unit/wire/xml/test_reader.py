@@ -277,6 +277,7 @@ def test_dtd_is_refused(prolog: str) -> None:
         read_delete(body.encode())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("root", READER_OF_ROOT)
 def test_depth_and_number_of_elements_are_bounded(root: str) -> None:
     """A small body can't become a large tree."""

@@ -54,6 +54,7 @@ async def _share(region, key="key", *parts, **fields):
     assert (await region.verify()).result == "equal"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("parts", [(DATA,), PARTS], ids=["single", "multipart"])
 @pytest.mark.parametrize("encrypted", [(), ("eu",), ("us",), ("eu", "us")], ids="+".join)
 async def test_lost_data_returns_byte_for_byte_in_both_directions(encrypted, parts):
@@ -149,6 +150,7 @@ async def test_many_suspects_start_a_check_that_finds_the_unreported_losses(monk
         assert await eu.download("unreported") == DATA
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["lost", "wrong", "down", "old"])
 async def test_the_next_region_is_tried_when_the_first_cannot_supply_the_data(fault):
     async with regions_with_bucket(THREE) as (deployment, ap, eu, _):
@@ -164,6 +166,7 @@ async def test_the_next_region_is_tried_when_the_first_cannot_supply_the_data(fa
         assert await ap.download("key") == DATA
 
 
+@pytest.mark.thorough
 async def test_no_region_is_equal_while_any_region_lacks_data_even_after_a_restart():
     async with regions_with_bucket(THREE) as (deployment, ap, eu, us):
         await _share(ap)

@@ -103,6 +103,7 @@ def old_version(region, **fields):
     return Batch("us", (state,), (sent,))
 
 
+@pytest.mark.thorough
 @VERSIONING
 @pytest.mark.parametrize("with_bucket", [False, True])
 @pytest.mark.parametrize("action", ["keep", "delete"])
@@ -301,6 +302,7 @@ async def test_a_comparison_repairs_what_an_earlier_release_changed_before_a_rej
         assert not find_access_key(eu.index, "KEY")
 
 
+@pytest.mark.thorough
 @VERSIONING
 async def test_a_new_region_does_not_pass_on_old_state_from_its_backfill(versioning):
     async with empty_regions() as (deployment, eu, us):

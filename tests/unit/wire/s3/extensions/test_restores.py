@@ -76,6 +76,7 @@ def _version_ids(store):
     return set(zip(listing.texts("*/Key"), listing.texts("*/VersionId"), strict=True))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(5))
 def test_any_earlier_state_is_restored_and_the_restore_can_be_undone(store, seed):
     source, states = random.Random(seed), {}
@@ -108,6 +109,7 @@ def test_a_restore_stays_in_its_prefix_and_can_keep_new_objects(store):
     assert not _run(store.root, "POST", time=time, prefix="a/", token=foreign)[0]
 
 
+@pytest.mark.thorough
 def test_encrypted_and_huge_multipart_objects_share_their_blobs(store):
     upload_huge_object(store, "huge")
     enable_encryption(store)
@@ -246,6 +248,7 @@ def test_a_restore_and_its_undo_work_under_a_rule_that_keeps_enough_versions(sto
     assert contents(store) == latest
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kept", [1, 2, 4])
 def test_every_key_is_either_restored_correctly_or_reported_after_expiry(store, kept):
     _expire_versions(store, f"<NewerNoncurrentVersions>{kept}</NewerNoncurrentVersions>")

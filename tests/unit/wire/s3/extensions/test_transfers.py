@@ -86,6 +86,7 @@ def test_a_move_keeps_the_older_null_versions_of_both_keys(store):
     assert send(store, "GET", "/data?versions").texts("Version/VersionId").count("null") == 2
 
 
+@pytest.mark.thorough
 def test_a_huge_object_is_moved_without_copying_data(store):
     set_versioning(store)
     upload_huge_object(store, "a/1")

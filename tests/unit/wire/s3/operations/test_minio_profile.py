@@ -199,6 +199,7 @@ def _rule(effect, resource, element="Resource", **more):
     return {"Effect": effect, "Action": "s3:*", element: f"arn:aws:s3:::{resource}", **more}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("place", ["bucket", "identity"])
 @pytest.mark.parametrize("pattern", ["/private/*", "private/*", "//private//*", "/priv*/*"])
 @pytest.mark.parametrize("is_deny", [True, False])

@@ -44,6 +44,7 @@ def _iam_changes(policy_arn):
             yield (f"Tag{noun}", tag), (f"Untag{noun}", {**holder, "TagKeys.member.1": "team"})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("version", [5, 6])
 async def test_iam_revocations_stay_in_force(sites, version):
     eu, us = await sites.add("eu", version), await sites.add("us", version)

@@ -73,6 +73,7 @@ def rule(prefix=None, error=None, **redirect):
     return RoutingRule(condition=condition, redirect=Redirect(**redirect))
 
 
+@pytest.mark.thorough
 @given(st.lists(RULES, min_size=1, max_size=3), TEXT, st.none() | st.integers(400, 599))
 def test_rules_are_read_as_they_were_sent_and_lead_to_addresses(rules, rest, error):
     """Whatever texts they have: no header that one of them gives can end before its end."""
@@ -89,6 +90,7 @@ def test_rules_are_read_as_they_were_sent_and_lead_to_addresses(rules, rest, err
                 assert re.fullmatch("[!-~]+", found.redirect.host_name or "localhost")
 
 
+@pytest.mark.thorough
 @given(CONTENTS)
 def test_whatever_is_sent_is_taken_or_refused(content):
     """Elements anywhere, with any texts: an S3 error is the worst that comes of it."""

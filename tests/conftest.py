@@ -76,6 +76,18 @@ def pytest_collection_finish() -> None:
     gc.enable()
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item, nextitem):
+    """Hide what outlives a test file from the collector too. Each simulation ends with a full
+    collection, which would otherwise visit all caches and late imports of the earlier files.
+    """
+    result = yield
+    if nextitem is not None and nextitem.path != item.path:
+        gc.collect()
+        gc.freeze()
+    return result
+
+
 def pytest_runtest_logfinish() -> None:
     """Give freed memory back to the kernel after each test. glibc keeps it otherwise, and by
     simulated disks and large bodies a process that runs all tests grows to gigabytes.

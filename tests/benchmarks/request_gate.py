@@ -11,6 +11,7 @@ import json
 import subprocess
 import sys
 import tarfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -31,6 +32,7 @@ RECORDED = {"Cached GET": 123.0, "Cached GET, guarded": 136.0, "Uncached immedia
 _ROOT = Path(__file__).parents[2]
 _MEASURE = """
 import asyncio, contextlib, io, json, re, tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tests.benchmarks.request_path import cases, measure
 SCALE = 0.25
@@ -93,7 +95,7 @@ def compare(before: dict[str, float], now: dict[str, float], tolerance: float) -
 
 
 def _benchmark(options: argparse.Namespace, folder: Path) -> Result:
-    releases = []
+    trees = []
     for number, commit in enumerate(options.beside):
         try:
             unpack(commit, folder / str(number))
@@ -101,8 +103,10 @@ def _benchmark(options: argparse.Namespace, folder: Path) -> Result:
             raise EndpointError(
                 f"This clone does not have commit {commit}. Run `git fetch --unshallow`."
             ) from error
-        releases.append(count_calls(folder / str(number)))
-    return compare(earliest_counts([*releases, RECORDED]), count_calls(_ROOT), options.tolerance)
+        trees.append(folder / str(number))
+    with ThreadPoolExecutor() as pool:
+        *releases, now = pool.map(count_calls, [*trees, _ROOT])
+    return compare(earliest_counts([*releases, RECORDED]), now, options.tolerance)
 
 
 if __name__ == "__main__":

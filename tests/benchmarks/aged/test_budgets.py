@@ -9,6 +9,7 @@ def test_every_job_has_a_budget():
     assert set(JobName) - BUDGETS.keys() == set()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_no_job_exceeds_its_budget_on_an_aged_cluster(tmp_path):
     phases, names = measure_phases(tmp_path, SHAPE)

@@ -103,6 +103,7 @@ def _metrics(cluster: Cluster, name: str) -> dict[str, float]:
     }
 
 
+@pytest.mark.thorough
 def test_metrics_say_who_leads_and_which_voters_can_be_reached(cluster: Cluster) -> None:
     """A voter that is killed is missed within seconds, by each of the others."""
 
@@ -155,6 +156,7 @@ def test_nothing_is_lost_with_the_server_that_leads(cluster: Cluster) -> None:
     assert cluster.leader(leader) != leader
 
 
+@pytest.mark.thorough
 def test_a_server_that_lost_its_disk_is_filled_again(cluster: Cluster) -> None:
     """It answers for what it lacks meanwhile, and has a copy of its own in the end."""
     body = os.urandom(300_000)

@@ -272,6 +272,7 @@ def test_a_part_of_nothing_is_a_part(s3: S3Client, bucket: str) -> None:
     assert completed["ETag"].endswith('-1"')
 
 
+@pytest.mark.thorough
 def test_an_upload_completed_again_meanwhile_gets_the_same_answer(
     s3: S3Client, bucket: str
 ) -> None:

@@ -270,6 +270,7 @@ def test_more_than_a_thousand_deletions_are_refused(s3: S3Client, bucket: str) -
     assert error.value.response["Error"]["Code"] == "MalformedXML"
 
 
+@pytest.mark.thorough
 def test_writers_of_one_key_leave_one_whole_object(s3: S3Client, bucket: str) -> None:
     """Readers see one of the bodies, never a mix, and in the end one is there."""
     bodies = [bytes([number]) * (300 * KIB + number) for number in range(8)]

@@ -154,6 +154,7 @@ def _assert_has(site: Site, source: Site, kind: EntityKind[Any], key: EntityKey)
     assert site.problems() == []
 
 
+@pytest.mark.thorough
 @each_kind
 async def test_an_entity_is_stored_and_replicated(sites: Sites, kind: EntityKind[Any]) -> None:
     """It reaches another region through the log."""
@@ -166,6 +167,7 @@ async def test_an_entity_is_stored_and_replicated(sites: Sites, kind: EntityKind
     _assert_has(us, eu, kind, key)
 
 
+@pytest.mark.thorough
 @each_kind
 async def test_an_entity_is_part_of_a_full_sync(sites: Sites, kind: EntityKind[Any]) -> None:
     """It reaches another region without the log."""
@@ -177,6 +179,7 @@ async def test_an_entity_is_part_of_a_full_sync(sites: Sites, kind: EntityKind[A
     _assert_has(us, eu, kind, key)
 
 
+@pytest.mark.thorough
 @each_kind
 async def test_an_entity_is_backed_up_and_restored(sites: Sites, kind: EntityKind[Any]) -> None:
     """It keeps its timestamp."""
@@ -188,6 +191,7 @@ async def test_an_entity_is_backed_up_and_restored(sites: Sites, kind: EntityKin
     _assert_has(target, source, kind, key)
 
 
+@pytest.mark.thorough
 @each_kind
 async def test_a_tombstone_is_synced_and_keeps_an_older_value_out(
     sites: Sites, kind: EntityKind[Any]
@@ -288,6 +292,7 @@ REWRITTEN = {
 """The kinds whose sample allows nothing, or whose writes must always pass a precondition."""
 
 
+@pytest.mark.thorough
 @each_kind
 async def test_only_a_restriction_is_written_again(sites: Sites, kind: EntityKind[Any]) -> None:
     site = await sites.add("eu")

@@ -57,6 +57,7 @@ def _extents(world: World, data: bytes, sizes: list[int]) -> Content:
     return Content(extents=tuple(extents))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(25))
 def test_any_span_of_any_extents_is_read_right(seed: int) -> None:
     """Spans that begin and end anywhere, across blobs of any size."""

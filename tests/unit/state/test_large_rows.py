@@ -75,6 +75,7 @@ def test_a_large_row_is_decoded_once_and_never_mistaken_for_a_similar_row():
     assert find_part(first[0].parts, 2) is None
 
 
+@pytest.mark.thorough
 @given(st.lists(st.integers(0, 3), min_size=30, max_size=40), st.data())
 def test_the_spans_hold_exactly_the_requested_bytes(sizes, data):
     extents = tuple(Extent(bytes([n]), size, 7) for n, size in enumerate(sizes))

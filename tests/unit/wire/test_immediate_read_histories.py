@@ -311,6 +311,7 @@ def _ignore_headers(monkeypatch):
     monkeypatch.setattr(immediate_reads, "SELECTING_HEADERS", ("host",))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "plant_bug", [_ignore_rows, _ignore_conditions, _ignore_requesters, _ignore_headers]
 )

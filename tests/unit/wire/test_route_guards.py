@@ -82,6 +82,7 @@ async def test_every_route_has_an_entry():
     assert {each.route.replace("/new", "/k") for each in GUARDS} == routes | ROUTES.keys()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("guard", GUARDS, ids=lambda each: each.route)
 async def test_a_route_is_guarded_and_audited(guard):
     world, user = await _world()

@@ -310,6 +310,7 @@ def test_a_position_that_the_log_has_lost_is_made_up_for():
     _run(scenario)
 
 
+@pytest.mark.thorough
 def test_objects_that_were_there_before_go_where_a_rule_says_so():
     """Without one they have no status."""
 

@@ -205,6 +205,7 @@ async def test_an_expiration_reaches_the_other_region(sites, versioning, version
     assert await home.versions() == await other.versions()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(18))
 async def test_a_concurrent_write_stays_current_after_any_history(sites, seed):
     choose = random.Random(seed).choice
@@ -481,6 +482,7 @@ async def run_pass(bucket, link=None):
     return [(each.reason, each.scope) for each in job.holds()]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("versioning", VERSIONING)
 @pytest.mark.parametrize("change", [SiteBucket.put, SiteBucket.tag, SiteBucket.delete])
 @pytest.mark.parametrize("fault", ["", "full sync", "lost data"])

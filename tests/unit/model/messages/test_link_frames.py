@@ -63,6 +63,7 @@ def _read(stream: bytes, cuts: list[int]) -> list[bytearray]:
     return messages
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(st.sampled_from(Lane), _SIZES, st.booleans()), max_size=8), _CUTS)
 def test_messages_arrive_intact_and_in_the_order_of_their_lane(
     sent: list[tuple[Lane, int, bool]], cuts: list[int]
@@ -81,6 +82,7 @@ def test_messages_arrive_intact_and_in_the_order_of_their_lane(
     assert sorted(received, key=lambda it: it[0]) == sorted(expected, key=lambda it: it[0])
 
 
+@pytest.mark.thorough
 @given(st.lists(_JUNK, max_size=12).map(b"".join), _CUTS)
 def test_any_bytes_parse_the_same_however_they_are_cut(stream: bytes, cuts: list[int]) -> None:
     def outcome(cuts: list[int]) -> list[bytearray] | str:

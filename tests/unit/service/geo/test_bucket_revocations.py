@@ -55,6 +55,7 @@ async def _regions(sites: Sites, count: int, name: str, document: bytes | None) 
     return regions
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ACCESS_DOCUMENTS)
 @pytest.mark.parametrize(("before", "after"), CHANGES)
 @pytest.mark.parametrize("is_deleted", [False, True])

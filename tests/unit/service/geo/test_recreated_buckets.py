@@ -34,6 +34,7 @@ async def recreated_in_first(sites, names=("eu", "us"), version=7):
     return buckets
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("order", list(itertools.permutations(range(3))))
 @pytest.mark.parametrize("writer", [None, 1, 2])
 async def test_the_settings_of_the_new_bucket_apply(sites, order, writer):

@@ -144,6 +144,7 @@ def _assert_same(*sites: Site) -> None:
     assert [identities(site.index) for site in sites] == [identities(sites[0].index)] * len(sites)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("revocation", REVOCATIONS)
 @pytest.mark.parametrize("other", ["upgraded", "not upgraded", "upgraded before it reconnects"])
 @pytest.mark.parametrize("first", ["revocation", "other change"])
@@ -206,6 +207,7 @@ async def test_a_revocation_arrives_from_a_region_that_is_not_upgraded(
     _assert_same(eu, us)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("revocation", REVOCATIONS)
 @pytest.mark.parametrize("version", [WHOLE_RECORDS, 4])
 async def test_a_revocation_survives_an_upgrade_and_a_restore(

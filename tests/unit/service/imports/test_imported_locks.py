@@ -74,6 +74,7 @@ async def test_a_resumed_import_keeps_a_client_s_lock(
     assert bucket.find(None) == before
 
 
+@pytest.mark.thorough
 @LOCKS
 @WAYS
 @pytest.mark.parametrize("version_id", ["v1", "null"])

@@ -88,6 +88,7 @@ async def _all_uploads(context, query):
         query = replace(query, key_marker=markers[0], upload_id_marker=markers[1])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(5))
 async def test_all_pages_together_have_each_version_upload_and_folder_once(node, seed):
     listed = _fill(node.index, random.Random(seed))

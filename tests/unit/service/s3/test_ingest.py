@@ -48,6 +48,7 @@ def world() -> World:
     return World()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_size_known", [True, False], ids=["size known", "size unknown"])
 @pytest.mark.parametrize("may_be_inline", [True, False], ids=["object", "part"])
 @pytest.mark.parametrize("size_bytes", SIZES.values(), ids=SIZES.keys())
@@ -184,6 +185,7 @@ def test_a_full_device_leaves_nothing(world: World, failing_call: str) -> None:
     assert world.is_at_rest()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(30))
 def test_a_cancelled_request_leaves_nothing(seed: int) -> None:
     """Cancelled at any moment, even while a thread is writing or syncing: no blob, no open file."""

@@ -71,6 +71,7 @@ def _pages(world: World, prefix: str, delimiter: str, limit: int) -> list[tuple[
         key_marker, upload_id_marker = page.next_key_marker, page.next_upload_id_marker
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("limit", [1, 2, 3, 1000])
 @pytest.mark.parametrize("delimiter", ["", "/", "b", "\0"], ids=["none", "slash", "letter", "nul"])
 @pytest.mark.parametrize("prefix", ["", "a", "a/", "b", "nothing"])

@@ -229,6 +229,7 @@ def test_conditions_on_the_providers_claims_allow_and_deny(store, issuer, spell)
     assert store.exchange(stranger, **role) == "AccessDenied"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", WITH_GROUPS)
 def test_the_providers_groups_map_to_iam_groups(store, issuer):
     store.group("staff", reading("a/"))
@@ -256,6 +257,7 @@ def test_login_assumes_a_role_through_the_device_flow(store, issuer, tmp_path):
     assert session.get() == "ok"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "method"), [*((each, "auto") for each in INTERACTIVE), ("Okta", POST)]
 )

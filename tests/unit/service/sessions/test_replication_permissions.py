@@ -62,6 +62,7 @@ def runs_as(store):
     return json.loads(status.body)["targets"][0]["runs_as"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("version", [5, 6])
 @pytest.mark.parametrize(
     ("statements", "prefix", "code"),

@@ -516,6 +516,7 @@ def test_regions_agree_in_whatever_order_they_hear_of_each_other(seed, region_co
     _run(seed, region_count, is_versioned=is_versioned)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(40))
 def test_regions_agree_for_seeds_that_are_always_tried(seed):
     """The same, the same each time."""

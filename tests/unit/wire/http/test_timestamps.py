@@ -85,6 +85,7 @@ def test_what_is_no_basic_date_is_none(text: str) -> None:
     assert parse_basic(text) is None
 
 
+@pytest.mark.thorough
 @given(st.text() | st.from_regex(r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d GMT"))
 def test_arbitrary_text_raises_nothing(text: str) -> None:
     """Whatever stands there, it is a moment or None."""

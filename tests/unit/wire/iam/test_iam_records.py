@@ -389,6 +389,7 @@ def _tags(*keys: str) -> list[dict[str, str]]:
     return [{"Key": key, "Value": ""} for key in keys]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("action", "changes", "code"),
     [

@@ -269,6 +269,7 @@ class TestBodies:
         assert answer.is_complete
         assert transfer.received_count == 3
 
+    @pytest.mark.thorough
     @pytest.mark.parametrize(
         ("headers", "read_count"),
         [({}, 0), ({"content-length": "0", "transfer-encoding": "chunked"}, 16)],
@@ -402,6 +403,7 @@ class TestBodies:
         assert got.headers["content-length"] == str(len(body))
         assert got.is_complete
 
+    @pytest.mark.thorough
     async def test_a_client_that_leaves_while_reading_is_noticed(self) -> None:
         """Nobody goes on reading an object for a client who has left."""
         setting = Setting()

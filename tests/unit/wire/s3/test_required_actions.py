@@ -57,6 +57,7 @@ async def _start_upload(client: Client, headers: dict[str, str] | None = None) -
     return f"/bucket/a?uploadId={started.xml.findtext('UploadId')}"
 
 
+@pytest.mark.thorough
 @both_places
 @pytest.mark.parametrize(
     ("request_line", "headers", "body", "needs_reading"),

@@ -81,6 +81,7 @@ def send(sent: AWSPreparedRequest, *users: str) -> list[Outcome]:
     return asyncio.run(scenario())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", MODEL.operation_names)
 def test_an_operation_is_itself_or_refused(writer: Writer, name: str) -> None:
     """It never becomes another one that is told by less, as PutObject is."""
@@ -93,6 +94,7 @@ def test_an_operation_is_itself_or_refused(writer: Writer, name: str) -> None:
         assert outcome.commit_count == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", MODEL.operation_names)
 def test_an_operation_asks_who_may_do_it(writer: Writer, name: str) -> None:
     """A stranger and nobody are refused whatever they try in somebody's bucket."""

@@ -82,6 +82,7 @@ def verify(request: SignedRequest, bucket_of_host: str) -> None:
     authentication.verify(request, parsed, SECRET_ACCESS_KEY, bucket_of_host, parsed.timestamp_ms)
 
 
+@pytest.mark.thorough
 @given(
     method=METHODS,
     key=KEYS,

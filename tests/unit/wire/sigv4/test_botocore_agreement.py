@@ -91,6 +91,7 @@ def verify(request: SignedRequest) -> None:
     authentication.verify(request, parsed, SECRET_ACCESS_KEY, parsed.timestamp_ms)
 
 
+@pytest.mark.thorough
 @given(key=KEYS, start=st.integers(0, 10**9), version_id=ASCII_VALUES)
 def test_signed_get_is_accepted(wire: Wire, key: str, start: int, version_id: str) -> None:
     """Any key, with a query and a range."""
@@ -103,6 +104,7 @@ def test_signed_get_is_accepted(wire: Wire, key: str, start: int, version_id: st
     )
 
 
+@pytest.mark.thorough
 @given(
     key=KEYS,
     body=st.binary(max_size=50),
@@ -158,6 +160,7 @@ def test_presigned_url_is_accepted(wire: Wire, key: str, expires_s: int, disposi
     verify(as_signed_request("GET", url, {}))
 
 
+@pytest.mark.thorough
 @given(
     key=KEYS,
     prefix=st.text(max_size=10),

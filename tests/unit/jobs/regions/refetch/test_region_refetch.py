@@ -368,6 +368,7 @@ def _record_writes(monkeypatch):
     return written
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("turns_wrong", [False, True])
 async def test_wrong_data_is_never_encrypted_with_the_original_nonces(monkeypatch, turns_wrong):
     written = _record_writes(monkeypatch)

@@ -39,6 +39,7 @@ async def _send(sender, receiver, version, piece_size_bytes):
     await send_in_pieces(tasks, _outgoing(sender), receiver, version, schedule=schedule)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("parts", [(DATA, b"last"), (DATA, b""), (b"a", b"b", b"c")], ids=len)
 @pytest.mark.parametrize("encrypted", [("eu",), ("us",), ("eu", "us")], ids="+".join)
 async def test_a_multipart_object_that_arrives_in_one_request_is_readable(encrypted, parts):

@@ -96,6 +96,7 @@ async def test_the_data_of_another_version_is_not_reused(sites):
     assert _find(other, "x") is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(20))
 async def test_regions_that_rename_in_turn_converge_without_conflicts(sites, seed):
     regions, draw = await _regions(sites, "abcd"), random.Random(seed)

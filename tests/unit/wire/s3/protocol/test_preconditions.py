@@ -106,6 +106,7 @@ def test_unreadable_date_is_no_condition(date: str) -> None:
     assert parse_preconditions(headers, NOW_MS).evaluate(ETAG, MODIFIED_MS) is Verdict.PROCEED
 
 
+@pytest.mark.thorough
 @given(st.lists(st.text(st.characters(exclude_characters='"')), min_size=1))
 def test_quoted_list_comes_back(tags: list[str]) -> None:
     """Whatever stands between quotes is one tag."""
@@ -114,6 +115,7 @@ def test_quoted_list_comes_back(tags: list[str]) -> None:
     assert parsed.strong == frozenset(tags)
 
 
+@pytest.mark.thorough
 @given(st.text())
 def test_arbitrary_conditions_raise_nothing(text: str) -> None:
     """Whatever the headers hold, there is a verdict."""

@@ -191,16 +191,13 @@ def test_an_interrupted_run_stops_its_step_and_resumes_there(checkout):
     assert (checkout.run(".ci/full"), checkout.ran) == (0, ["second", "third"])
 
 
-def test_shards_divide_the_files_that_have_selected_tests(tmp_path):
-    for name in "abcd":
-        test = "omitted" if name == "b" else "selected"
-        (tmp_path / f"test_{name}.py").write_text(
-            f"def test_{test}(): ...\ndef test_{test}_2(): ..."
-        )
+def test_shards_divide_the_test_files(tmp_path):
+    for name in "abc":
+        (tmp_path / f"test_{name}.py").write_text("def test_one(): ...\ndef test_two(): ...")
     (tmp_path / "pytest.ini").touch()
 
     def shard(text):
-        options = ("-p", "tests.support.shards", "--shard", text, "-k", "selected", "--co", "-qq")
+        options = ("-p", "tests.support.shards", "--shard", text, "--co", "-qq")
         done = subprocess.run(
             [sys.executable, "-m", "pytest", *options],
             cwd=tmp_path,
@@ -211,6 +208,6 @@ def test_shards_divide_the_files_that_have_selected_tests(tmp_path):
         )
         return done.stdout.split() or done.stderr
 
-    assert shard("1/2") == ["test_a.py:", "2", "test_d.py:", "2"]
-    assert shard("2/2") == ["test_c.py:", "2"]
+    assert shard("1/2") == ["test_a.py:", "2", "test_c.py:", "2"]
+    assert shard("2/2") == ["test_b.py:", "2"]
     assert "expected a shard such as 2/4, but got '3/2'" in shard("3/2")

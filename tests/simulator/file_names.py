@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import posixpath
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 if TYPE_CHECKING:
@@ -20,12 +21,15 @@ T = TypeVar("T")
 _KEEP_PROBABILITIES = (0.0, 0.2, 0.5, 0.8, 1.0)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _Change(Generic[T]):
     """What a path names from now on; None: nothing."""
 
     paths: tuple[tuple[str, T | None], ...]
-    directories: frozenset[str]
+
+    @cached_property
+    def directories(self) -> frozenset[str]:
+        return frozenset(posixpath.dirname(path) for path, _ in self.paths)
 
 
 class FileNames(Generic[T]):
@@ -66,7 +70,7 @@ class FileNames(Generic[T]):
 
     def change(self, *paths: tuple[str, T | None]) -> None:
         """Has paths name something else, all at once."""
-        change = _Change(paths, frozenset(posixpath.dirname(path) for path, _ in paths))
+        change = _Change(paths)
         self._unsynced.append(change)
         _execute(change, self._named)
         for path, named in paths:

@@ -1,4 +1,4 @@
-"""A pytest plugin that runs one shard of the selected tests.
+"""A pytest plugin that runs one shard of the tests.
 
     python -m pytest -p tests.support.shards --shard 2/4 tests
 
@@ -7,8 +7,6 @@ Shards consist of whole files, because some tests depend on earlier tests in the
 
 import argparse
 import re
-
-import pytest
 
 
 def parse_shard(text):
@@ -23,9 +21,9 @@ def pytest_addoption(parser):
     parser.addoption("--shard", type=parse_shard, default="1/1", help="such as 2/4")
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config, items):
-    """Runs after `-m` and `-k`, so that only files with selected tests are distributed."""
-    files = set(sorted({item.path for item in items})[config.getoption("shard")])
-    config.hook.pytest_deselected(items=[item for item in items if item.path not in files])
-    items[:] = [item for item in items if item.path in files]
+def pytest_ignore_collect(collection_path, config):
+    """Distributes the test files of each folder in turn, so that no shard imports all of them."""
+    if not collection_path.match("test_*.py"):
+        return None
+    files = sorted(collection_path.parent.glob("test_*.py"))
+    return None if collection_path in files[config.getoption("shard")] else True

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
+_VIRTUAL_NVME_MODELS: Final = ("MSFT NVMe Accelerator", "nvme_card")
+"""The controllers with which Azure and Compute Engine present separate disks as namespaces."""
 
 
 def separate_disk_keys(paths: Iterable[str]) -> dict[str, str]:
@@ -94,7 +96,7 @@ class DiskTopology:
         if lower := list(block.glob("slaves/*")):
             return frozenset().union(*map(self._whole_disks, lower))
         # The namespaces of an NVMe drive are listed below its controller or subsystem.
-        return frozenset({block.parent.name if _is_nvme(block.parent) else block.name})
+        return frozenset({block.parent.name if _is_nvme_drive(block.parent) else block.name})
 
     def _btrfs_disks(self, source: str) -> frozenset[str]:
         # A container has no device nodes, so the source is matched by name.
@@ -116,8 +118,9 @@ class DiskTopology:
         return next((mounts[each] for each in (path, *path.parents) if each in mounts), ("", ""))
 
 
-def _is_nvme(directory: Path) -> bool:
-    return re.fullmatch(r"nvme(-subsys)?\d+", directory.name) is not None
+def _is_nvme_drive(directory: Path) -> bool:
+    is_nvme = re.fullmatch(r"nvme(-subsys)?\d+", directory.name) is not None
+    return is_nvme and not _read(directory / "model").startswith(_VIRTUAL_NVME_MODELS)
 
 
 def _read(path: Path) -> str:

@@ -44,6 +44,10 @@ def topology(tmp_path):
     add("7:0", "virtual/block/loop0")
     add("259:0", "pci/nvme/nvme0/nvme0n1")
     add("259:1", "pci/nvme/nvme0/nvme0n2")
+    (tmp_path / "devices/pci/nvme/nvme0/model").write_text("Samsung SSD 990 PRO 2TB\n")
+    for number, model in enumerate(("MSFT NVMe Accelerator v1.0", "nvme_card", "nvme_card-pd"), 1):
+        add(f"259:{10 + number}", f"pci/nvme/nvme{number}/nvme{number}n2")
+        (tmp_path / f"devices/pci/nvme/nvme{number}/model").write_text(f"{model:40}\n")
     (blocks["dm-0"] / "dm").mkdir()
     (blocks["dm-0"] / "dm/name").write_text("secret\n")
     for name in ("dm-0", "sdc1"):
@@ -61,6 +65,9 @@ def topology(tmp_path):
         ((7, 0), "/", {"loop0"}),
         ((259, 0), "/", {"nvme0"}),
         ((259, 1), "/", {"nvme0"}),
+        ((259, 11), "/", {"nvme1n2"}),
+        ((259, 12), "/", {"nvme2n2"}),
+        ((259, 13), "/", {"nvme3n2"}),
         ((0, 41), "/mnt/pool a/subvolume", {"sda", "sdb", "sdc"}),
         ((0, 50), "/tank/a", {"zfs tank"}),
         ((0, 51), "/tank/b/rucket", {"zfs tank"}),

@@ -11,7 +11,7 @@ import os
 import posixpath
 import time
 from contextlib import asynccontextmanager, closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -37,6 +37,7 @@ from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.recovery.restoring import Restore, RestoreSource, is_restoring
+from rucket.service.identity.key_wrapping import count_sealed_keys
 from rucket.state.rows import applied_position
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
@@ -177,7 +178,7 @@ async def back_up_cluster(
                 store_id_of(sealing_key),
                 checkpoint.position,
                 (),
-                "" if settings.auth.sealing_key is not None else sealing_key.hex(),
+                "" if settings.auth.operator_has_sealing_key else sealing_key.hex(),
             )
             throttle = Throttle(context.clock, host.threads, settings.backup.max_bytes_per_s)
             window = TransferWindow(tasks, context.clock)
@@ -293,8 +294,14 @@ async def restore_cluster(
     backup: ClusterBackup,
     progress: Callable[[str, int, int | None], None],
     host: Host = SYSTEM_HOST,
+    *,
+    skip_sealed_keys: bool = False,
 ) -> RestoreReport:
     """Restores a backup into an empty store.
+
+    Args:
+        skip_sealed_keys: if the backup's sealing key is unavailable, leaves out the access keys
+            that it encrypts, instead of refusing the restore.
 
     Raises:
         ConfigurationError: the store is not empty, or lacks an encryption key that the backup
@@ -302,21 +309,34 @@ async def restore_cluster(
         OperatingError: a read or write failed. The restore can be run again.
     """
     sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
-    if store_id_of(sealing_key) != backup.store:
-        raise ConfigurationError(
-            "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
-            "key of the original cluster"
-        )
+    has_key, run = store_id_of(sealing_key) == backup.store, context.tasks.run_blocking
     with (
         scratch_directory(settings, host.open_disk()) as scratch,
         closing(host.create_index(posixpath.join(scratch, "rows.db"))) as index,
     ):
-        await context.tasks.run_blocking(_load_rows, index, target, backup, progress)
-        source = RestoreSource(
-            f"{backup.store}/{backup.name}", index, BackedUpBlobs(target), sealing_key
-        )
+        await run(_load_rows, index, target, backup, progress)
+        skipped_count = 0 if has_key else await run(index.read, count_sealed_keys)
+        if skipped_count and not skip_sealed_keys:
+            raise ConfigurationError(
+                "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
+                "key of the original cluster. If that key is lost, pass --skip-sealed-keys to "
+                f"restore everything except the backup's {skipped_count} access keys"
+            )
+        # A restore that has skipped keys must not be resumed as a complete restore.
+        name = f"{backup.store}/{backup.name}{' with --skip-sealed-keys' if skipped_count else ''}"
+        source = RestoreSource(name, index, BackedUpBlobs(target), sealing_key if has_key else None)
         restore = Restore(context, source, lambda count: progress("versions", count, None))
-        return await restore.run()
+        return replace(await restore.run(), skipped_key_count=skipped_count)
+
+
+def describe_outside_key(backup: ClusterBackup) -> str:
+    """Returns a reminder if the backup lacks its sealing key, or an empty string."""
+    if backup.sealing_key:
+        return ""
+    return (
+        f"backup {backup.name} does not contain the sealing key. To restore its access keys, you "
+        "need that key as auth.sealing_key. See docs/guides/backup.md"
+    )
 
 
 def _load_rows(
@@ -351,6 +371,8 @@ def verify_cluster_backup(location: str, target: BackupTarget, progress: Progres
             continue
         row_count = sum(chunk.row_count for chunk in backup.chunks)
         report.figures[f"backup {name}"] = {"record": backup.position, "rows": row_count}
+        if reminder := describe_outside_key(backup):
+            report.notes.append(reminder)
         if backup.missing_blobs:
             count = len(backup.missing_blobs)
             report.notes.append(f"backup {name} skipped {count} damaged blobs when it was created")

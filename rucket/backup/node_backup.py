@@ -32,7 +32,7 @@ from rucket.backup.node_files import (
     write_devices,
     write_small_files,
 )
-from rucket.cluster.placement import nodes_hold_subset
+from rucket.cluster.stored_share import holds_only_share
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
 from rucket.datadir.metadata_mode import require_embedded_mode
@@ -51,7 +51,7 @@ from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.state.rows import agreed_placement, cluster_nodes
+from rucket.state.rows import cluster_nodes
 from rucket.store.backup_manifest import (
     MANIFEST_NAME,
     BackupManifest,
@@ -385,8 +385,7 @@ def _refuse_other_node(disk: Disk, directory: str, node_id: str) -> None:
 def _refuse_partial_node(snapshot: Snapshot) -> None:
     """Refuses to back up a node that stores only a subset of its cluster's blobs."""
     nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
-    disk_count = sum(node.disk_count for node in nodes)
-    if nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice, disk_count):
+    if len(nodes) > 1 and holds_only_share(snapshot):
         raise ConfigurationError(
             f"this node is one of {len(nodes)} nodes and stores only part of the data, so you "
             "must back up the whole cluster. Run `rucket backup` with the configuration file "

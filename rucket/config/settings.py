@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, Field, SecretStr, field_validator, model_validator
+from pydantic import AfterValidator, Field, PrivateAttr, SecretStr, field_validator, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
 from rucket.config.audit import AuditSettings
@@ -407,6 +407,7 @@ class AuthSettings(Section):
     users: tuple[UserSettings, ...] = ()
     issuers: tuple[IssuerSettings, ...] = ()
     sealing_key: Annotated[SecretStr, AfterValidator(_sealing_key)] | None = None
+    _is_sealing_key_generated: bool = PrivateAttr(default=False)
 
     @model_validator(mode="after")
     def _check_issuers(self) -> Self:
@@ -432,6 +433,19 @@ class AuthSettings(Section):
                     f"{ROOT_USER_NAME!r}"
                 )
         return self
+
+    def with_generated_sealing_key(self, key: str) -> Self:
+        """Returns settings with a key that Rucket has stored, unless the operator has set a key."""
+        if self.sealing_key is not None or not key:
+            return self
+        settings = self.model_copy(update={"sealing_key": SecretStr(key)})
+        settings._is_sealing_key_generated = True  # noqa: SLF001
+        return settings
+
+    @property
+    def operator_has_sealing_key(self) -> bool:
+        """Whether the operator has set the sealing key. Otherwise, a backup must contain it."""
+        return self.sealing_key is not None and not self._is_sealing_key_generated
 
     @property
     def sealing_key_bytes(self) -> bytes | None:

@@ -22,21 +22,18 @@ from rucket.cluster.log.snapshot_install import (
     install_snapshot,
     pending_snapshot_position,
 )
-from rucket.cluster.placement import nodes_hold_subset
+from rucket.cluster.stored_share import holds_only_share
 from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError
 from rucket.model.names import ID_SIZE_BYTES
-from rucket.model.records import NodeState
-from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.recovery.exclusive_access import offline
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import ForgetCluster, encode_command
-from rucket.state.rows import agreed_placement, applied_position, cluster_nodes, prefix_end
-from rucket.store.blobs.blob_ids import BlobKind
+from rucket.state.rows import applied_position
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.wal.repair import create_empty_log
 from rucket.store.wal.segment_files import segment_names
@@ -98,12 +95,7 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
             install_snapshot(disk, paths, index, random)
         with index.snapshot() as snapshot:
             position = applied_position(snapshot)
-            nodes = [each for each in cluster_nodes(snapshot) if each.state is not NodeState.GONE]
-            choice, disk_count = agreed_placement(snapshot).choice, sum(n.disk_count for n in nodes)
-            is_partial = nodes_hold_subset(len(nodes), choice, disk_count)
-            # Erasure-coded blobs outlast their placement until they have been re-encoded.
-            coded = bytes([BlobKind.CODED])
-            is_partial |= bool(snapshot.scan(Table.BLOB_REFERENCES, coded, prefix_end(coded), 1))
+            is_partial = holds_only_share(snapshot)
         commands.open(*position)
         last_committed = max(position[0], commands.last, snapshot_position)
         # Entries recently fetched from peers supersede the node's uncommitted entries.

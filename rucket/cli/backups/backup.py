@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from rucket.backup.cluster_backup import describe_outside_key
 from rucket.backup.node_backup import back_up
 from rucket.backup.restore import is_backup
 from rucket.cli.backups.cluster_backups import (
@@ -129,6 +130,8 @@ def _print_result(location: str, result: BackupResult) -> None:
         f"{location} now contains backup {backup.name}. This run copied {backup.blob_count} blobs "
         f"({backup.blob_bytes} bytes)"
     )
+    if reminder := describe_outside_key(backup):
+        typer.echo(reminder)
     for name in result.expired:
         typer.echo(f"removed backup {name}")
     for name in result.damaged:

@@ -86,7 +86,9 @@ def create_backup(
     return asyncio.run(run())
 
 
-def restore(settings: Settings, location: str, name: str) -> tuple[ClusterBackup, RestoreReport]:
+def restore(
+    settings: Settings, location: str, name: str, *, skip_sealed_keys: bool = False
+) -> tuple[ClusterBackup, RestoreReport]:
     """Restores a backup into the store that is running on this machine."""
 
     async def run() -> tuple[ClusterBackup, RestoreReport]:
@@ -98,7 +100,12 @@ def restore(settings: Settings, location: str, name: str) -> tuple[ClusterBackup
             backup = await gateway.tasks.run_blocking(choose_backup, target, name)
             with ProgressBars() as bars:
                 return backup, await restore_cluster(
-                    store_settings, gateway, target, backup, bars.show
+                    store_settings,
+                    gateway,
+                    target,
+                    backup,
+                    bars.show,
+                    skip_sealed_keys=skip_sealed_keys,
                 )
 
     return asyncio.run(run())

@@ -63,13 +63,24 @@ def restore(
             "--backup", metavar="NAME", help="Name of a cluster backup.  [default: newest]"
         ),
     ] = "",
+    *,
+    skip_sealed_keys: Annotated[
+        bool,
+        typer.Option(
+            "--skip-sealed-keys",
+            help="If the sealing key of a cluster backup is lost, leave out its access keys.",
+        ),
+    ] = False,
 ) -> None:
     """Restore a backup."""
     if has_cluster_backups(source):
         settings = load_server_settings(config, data_dir)
         settings.outbound.activate()
         configure_logging("warning", pretty=True, process="restore")
-        _print_restored(*restore_cluster_backup(with_running_node(settings), source, backup))
+        settings = with_running_node(settings)
+        _print_restored(
+            *restore_cluster_backup(settings, source, backup, skip_sealed_keys=skip_sealed_keys)
+        )
         return
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     settings.outbound.activate()
@@ -100,6 +111,11 @@ def _print_restored(backup: ClusterBackup, report: RestoreReport) -> None:
         f"backup {backup.name} is restored: {report.bucket_count} buckets, {report.user_count} "
         f"users, {report.access_key_count} access keys, {report.version_count} versions"
     )
+    if report.skipped_key_count:
+        typer.echo(
+            f"LEFT OUT  {report.skipped_key_count} access keys, because the sealing key is "
+            "unavailable. Create new keys for the users"
+        )
     for problem in report.problems:
         typer.echo(f"LEFT OUT  {one_line(problem)}")
     if report.left_out_count:

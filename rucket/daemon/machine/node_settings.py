@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pydantic import PrivateAttr, SecretStr
+from pydantic import PrivateAttr
 from typing_extensions import override
 
 from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates the annotation
@@ -114,15 +114,12 @@ def node_settings(
         OperatingError: the node cannot start with these disks.
     """
     storage = {"data_dir": plan.data_dir, "devices": _devices(plan)}
-    sealing_key = settings.auth.sealing_key
-    if sealing_key is None and store.sealing_key:
-        sealing_key = SecretStr(store.sealing_key)
     workers = worker_count(settings, store, plan.name)
     return settings.model_copy(
         update={
             "server": settings.server.model_copy(update={"workers": workers}),
             "storage": settings.storage.model_copy(update=storage),
-            "auth": settings.auth.model_copy(update={"sealing_key": sealing_key}),
+            "auth": settings.auth.with_generated_sealing_key(store.sealing_key),
             "metrics": settings.metrics.model_copy(
                 update={"bind": metrics.host, "port": metrics.port}
             ),

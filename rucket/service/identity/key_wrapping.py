@@ -13,13 +13,17 @@ import msgspec
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 
 from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
+from rucket.ports.index import Table
 from rucket.state.credentials.service_keys import SERVICE_KEY
 from rucket.state.credentials.session_kinds import SESSION_KEY
+from rucket.state.inspection.recount import all_rows
+from rucket.state.regions.entities import ENTITY, kind_prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.model.entities import Entity
+    from rucket.ports.index import Snapshot
     from rucket.state.regions.entities import EntityKind
 
 KEY_SIZE_BYTES: Final = 32
@@ -45,6 +49,19 @@ def unwrap_key(wrapped: bytes, sealing_key: bytes) -> bytes:
         raise CorruptionError(
             "a session key", "the value cannot be decrypted with this node's sealing key"
         ) from error
+
+
+def has_secret(entity: Entity) -> bool:
+    """Returns whether a stored entity can be exported only with the sealing key."""
+    return entity.key.kind in _WITH_SECRET and entity.value is not None
+
+
+def count_sealed_keys(snapshot: Snapshot) -> int:
+    """Returns the number of access keys and service keys. Session keys are simply replaced."""
+    service_keys = all_rows(snapshot, Table.ENTITIES, kind_prefix(SERVICE_KEY.number))
+    return sum(1 for _ in all_rows(snapshot, Table.ACCESS_KEYS)) + sum(
+        has_secret(ENTITY.decode(row)) for _, row in service_keys
+    )
 
 
 def export_entity(entity: Entity, sealing_key: bytes) -> Entity:

@@ -109,13 +109,14 @@ class RestoreSource:
     Attributes:
         name: The name of the backup, including the ID of its store.
         index: A dedicated reader for the backup's rows.
-        sealing_key: The key that encrypts the backup's secret access keys.
+        sealing_key: The key that encrypts the backup's secret access keys, or None to leave those
+            keys out.
     """
 
     name: str
     index: IndexReader
     blobs: ReadableBlobs
-    sealing_key: bytes = field(repr=False)
+    sealing_key: bytes | None = field(repr=False)
 
 
 @dataclass(slots=True)
@@ -126,6 +127,8 @@ class RestoreReport:
         left_out_count: The number of versions that could not be restored, including in earlier
             runs.
         problems: The versions that this run could not restore, each with the reason.
+        skipped_key_count: The number of access keys that were left out, because the sealing key
+            is unavailable.
     """
 
     bucket_count: int = 0
@@ -134,6 +137,7 @@ class RestoreReport:
     version_count: int = 0
     left_out_count: int = 0
     problems: list[str] = field(default_factory=list)
+    skipped_key_count: int = 0
 
 
 class Restore:

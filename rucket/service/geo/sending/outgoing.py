@@ -41,7 +41,7 @@ from rucket.service.geo.membership.rejoining import origin_of
 from rucket.service.geo.permissions.ended_acls import ended_acls
 from rucket.service.geo.progress.pending import PendingVersion
 from rucket.service.geo.receiving.move_guard import awaited_moves
-from rucket.service.identity.key_wrapping import export_entity
+from rucket.service.identity.key_wrapping import export_entity, has_secret
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
     AccessKeyChange,
@@ -70,6 +70,7 @@ from rucket.state.versions.tombstones import conflict_winner
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rucket.model.entities import Entity
     from rucket.model.errors import OperatingError
     from rucket.model.messages.region_messages import SentChange
     from rucket.model.records import BucketState, Content
@@ -185,7 +186,8 @@ class OutgoingChanges:
 
     Args:
         index: A dedicated reader.
-        sealing_key: The key that encrypts the stored secret access keys.
+        sealing_key: The key that encrypts the stored secret access keys. Without it, no messages
+            are built for the access keys, service keys and session keys that exist.
         lock: Guards `index`. Blobs are read without it.
     """
 
@@ -195,7 +197,7 @@ class OutgoingChanges:
         index: IndexReader,
         blobs: ReadableBlobs,
         encryption: ObjectEncryption,
-        sealing_key: bytes,
+        sealing_key: bytes | None,
         lock: Lock | None = None,
     ) -> None:
         self._lock = lock or nullcontext()
@@ -372,7 +374,7 @@ class _BatchBuilder:
     """Collects the changed rows, without object data."""
 
     def __init__(
-        self, region: str, origin: str | None, sealing_key: bytes, data_size_bytes_max: int
+        self, region: str, origin: str | None, sealing_key: bytes | None, data_size_bytes_max: int
     ) -> None:
         self._data_size_bytes_max = data_size_bytes_max
         self._region = region
@@ -436,10 +438,17 @@ class _BatchBuilder:
             case EntityChange():
                 if (entity := find_entity(snapshot, change.key)) is not None:
                     for each in entities_to_replicate(snapshot, entity):
-                        self._add(SentEntity(export_entity(each, self._sealing_key)), source)
-                        self.size_bytes += len(each.value or b"")
+                        self._add_entity(each, source)
             case AccessKeyChange():
-                self._add(self._access_key(snapshot, change.access_key_id), source)
+                if (access_key := self._access_key(snapshot, change.access_key_id)) is not None:
+                    self._add(access_key, source)
+
+    def _add_entity(self, entity: Entity, source: int) -> None:
+        if self._sealing_key is not None:
+            self._add(SentEntity(export_entity(entity, self._sealing_key)), source)
+        elif not has_secret(entity):
+            self._add(SentEntity(entity), source)
+        self.size_bytes += len(entity.value or b"")
 
     def add_ended_acls(self, snapshot: Snapshot, change: VersionChange, source: int) -> None:
         """Adds the ACL of a change for which `add_change` has found no version."""
@@ -461,11 +470,13 @@ class _BatchBuilder:
         self.buckets.setdefault(state.name, state)
         return list(self.buckets).index(state.name)
 
-    def _access_key(self, snapshot: Snapshot, access_key_id: str) -> SentAccessKey:
+    def _access_key(self, snapshot: Snapshot, access_key_id: str) -> SentAccessKey | None:
         changed_hlc = access_key_changed_hlc(snapshot, access_key_id)
         access_key = find_access_key(snapshot, access_key_id)
         if access_key is None:
             return SentAccessKey(access_key_id, "", "", 0, changed_hlc)
+        if self._sealing_key is None:
+            return None
         secret = sealer_of(self._sealing_key).open(access_key)
         user = find_user(snapshot, access_key.user_name)
         return SentAccessKey(

@@ -17,6 +17,7 @@ from rucket.cli.inspection import index
 from rucket.cli.output.terminal_text import escaping_output, unescaped
 from rucket.model.errors import OperatingError
 from rucket.observe.log import _render_pretty
+from rucket.service.geo.recovery.restoring import RestoreReport
 from rucket_platform.command_line import run_command
 from rucket_platform.errors import PlatformError
 
@@ -89,11 +90,10 @@ def test_a_key_cannot_forge_a_line_in_the_reports_of_losses_and_rows(monkeypatch
     monkeypatch.setattr(devices, "_find", lambda *_: {"number": 1})
     monkeypatch.setattr(devices, "pages", lambda *_: [page])
     monkeypatch.setattr(index, "read_full_row", lambda *_: row)
-    counts = {f"{name}_count": 0 for name in "bucket user access_key version left_out".split()}
 
     devices.forget("disk", yes=True, common=CommonOptions())
     index._print_row(None, None, (b"", b""), Format.TEXT)
-    restore._print_restored(SimpleNamespace(name="b"), SimpleNamespace(problems=[key], **counts))
+    restore._print_restored(SimpleNamespace(name="b"), RestoreReport(problems=[key]))
 
     output = capsys.readouterr().out
     assert (output.count("\nforged"), output.count(r"a\nforged")) == (0, 3)

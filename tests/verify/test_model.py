@@ -26,7 +26,7 @@ from rucket_platform.s3model.client import Client
 from rucket_platform.s3model.model.exchange import Call, Response
 from rucket_platform.s3model.model.state import Bucket
 from rucket_platform.s3model.random_programs import random_program
-from rucket_platform.s3model.steps import Audit, Program, step
+from rucket_platform.s3model.steps import Audit, Needs, Program, step
 from rucket_platform.s3model.transport import NoResponse, Transport
 from rucket_platform.verify import s3_checks
 from rucket_platform.verify.results import Status
@@ -365,6 +365,14 @@ def test_all_checks_stay_within_their_prefix_of_a_versioned_bucket(run, target, 
         assert [one for one in results if one.status.needs_attention] == []
         left = client.list_object_versions(Bucket=bucket)
     assert ([one["Key"] for one in left["Versions"]], left.get("DeleteMarkers")) == (["k"], None)
+
+
+def test_keys_that_could_leave_the_prefix_are_omitted_in_an_existing_bucket():
+    campaign = Campaign(None, lambda _: Bucket("existing", is_own=False), lambda: math.inf)
+
+    outcome = campaign.run([Program([ways.put("d/../e", 1)], Needs.TEMPORARY)])
+
+    assert (outcome.findings, outcome.obstacles) == ({}, [])
 
 
 def test_a_long_program_shrinks_to_a_write_and_a_read(campaign, plant, monkeypatch):

@@ -145,6 +145,8 @@ class Campaign:
         The second run waits after the changes that preceded the differences. If other differences
         are then in doubt, the third run waits after every change.
         """
+        if program.needs is Needs.TEMPORARY and not self.place(Needs.ANY).is_own:
+            return []
         executions, run_count = self._attempts(program, deadline_s), 1
         while True:
             last, known = executions[-1], {name for one in executions for name in one.findings}
@@ -171,8 +173,6 @@ class Campaign:
         self, program: Program, deadline_s: Callable[[], float], settled: Container[int] = ()
     ) -> list[Execution]:
         """Run a program, and start again if a write fails with an uncertain result."""
-        if program.needs is Needs.TEMPORARY and not self.place(Needs.ANY).is_own:
-            return []
         executions: list[Execution] = []
         positions: list[int] = []
         while len(executions) < _ATTEMPTS_MAX:

@@ -1,4 +1,4 @@
-"""Sends the requests of a boto3 client, and repeats a request if its loss may be nobody's fault.
+"""Sends the requests of a boto3 client, and repeats a request that a healthy store may have lost.
 
 A server may close an idle connection while a request is on its way (RFC 9112 §9.5). botocore does
 not reveal whether a failed request has reused a connection. This module therefore keeps its own

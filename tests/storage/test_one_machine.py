@@ -165,7 +165,9 @@ def test_a_dead_disk_is_survived_and_its_replacement_is_filled(tmp_path: Path, v
         _wait_until_rebuilt(server)
         assert _fragment_count(disks[victim].path) >= 3
 
+        stopped_count = _log(server).count("a disk is not in use")
         disks[2].die()
+        _wait_for_log(server, "a disk is not in use", stopped_count + 1)
         objects.write(3)
         objects.verify()
         assert server.stop() == 0

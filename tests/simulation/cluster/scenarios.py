@@ -302,8 +302,9 @@ async def _full_node(cluster: Cluster) -> None:
     cluster.avoided.add(node.name)
     while node.applied_count + len(_KEYS) > cluster.leader.applied_count:
         await cluster.write_all(_KEYS[5:])  # The logs have preallocated space to use up.
-    device.capacity_bytes = used_bytes
+    # With its previous size, the disk would let the node catch up before any garbage is collected.
     await _collect_without(cluster, node)
+    device.capacity_bytes = used_bytes
     cluster.note(Situation.STAYED_FULL)
     position = cluster.leader.applied_count
     await cluster.until(lambda: node.applied_count >= position, "recovery of the full node")

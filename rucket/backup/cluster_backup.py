@@ -10,11 +10,13 @@ import hashlib
 import os
 import posixpath
 import time
+from collections import Counter
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from rucket.backup.outside_keys import KEYED_TABLES, count_outside_keys, describe_outside_keys
 from rucket.backup.scratch import scratch_directory
 from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
@@ -70,6 +72,7 @@ if TYPE_CHECKING:
     from rucket.recovery.report import Progress
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.restoring import RestoreReport
+    from rucket.store.backups.manifest import RowChunk
     from rucket.store.checkpoints.files import CheckpointFile
 
 _PUBLISH_INTERVAL_S: Final = 1.0
@@ -84,6 +87,7 @@ class BackupResult:
         problems: the reason why each skipped blob could not be copied, by blob ID.
         expiry_problem: the reason why older backups could not be deleted.
         damaged: older backups that cannot be restored because rows are missing.
+        outside_secrets: a sentence for each secret that a restore needs besides the backup.
     """
 
     backup: ClusterBackup
@@ -91,6 +95,7 @@ class BackupResult:
     expired: list[str] = field(default_factory=list)
     expiry_problem: str = ""
     damaged: list[str] = field(default_factory=list)
+    outside_secrets: list[str] = field(default_factory=list)
 
 
 def open_target(
@@ -189,8 +194,12 @@ async def back_up_cluster(
                 skip_damaged=skip_damaged,
                 trusts_target=trusts_target,
             )
+            keys = await run(count_outside_keys, read_checkpoint(disk, checkpoint.path))
         expiry = await run(expire_backups, target, keep, [*existing_backups, backup.name])
-        return BackupResult(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
+        secrets = _describe_outside_secrets(backup, keys)
+        return BackupResult(
+            backup, problems, expiry.removed, expiry.problem, expiry.damaged, secrets
+        )
 
 
 def _dump_index(host: Host, settings: Settings, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
@@ -329,14 +338,28 @@ async def restore_cluster(
         return replace(await restore.run(), skipped_key_count=skipped_count)
 
 
-def describe_outside_key(backup: ClusterBackup) -> str:
-    """Returns a reminder if the backup lacks its sealing key, or an empty string."""
+def _describe_outside_secrets(backup: ClusterBackup, keys: Counter[str]) -> list[str]:
+    reminders = describe_outside_keys(f"backup {backup.name}", keys)
     if backup.sealing_key:
-        return ""
-    return (
+        return reminders
+    sealing = (
         f"backup {backup.name} does not contain the sealing key. To restore its access keys, you "
         "need that key as auth.sealing_key. See docs/guides/backup.md"
     )
+    return [sealing, *reminders]
+
+
+def _count_keys(
+    target: BackupTarget, backup: ClusterBackup, known: dict[RowChunk, Counter[str]]
+) -> Counter[str]:
+    """Reads only the chunks that are not in `known`, because backups share most of their chunks."""
+    counts: Counter[str] = Counter()
+    for chunk in (each for each in backup.chunks if each.table in KEYED_TABLES):
+        with suppress(CorruptionError, UnknownFormatError):  # The caller reports the damage.
+            if chunk not in known:
+                known[chunk] = count_outside_keys([read_chunk(target, chunk)])
+            counts += known[chunk]
+    return counts
 
 
 def _load_rows(
@@ -363,6 +386,7 @@ def verify_cluster_backup(location: str, target: BackupTarget, progress: Progres
     if not names:
         raise ConfigurationError(f"{location} has no complete backup")
     seen: set[str] = set()
+    keys_by_chunk: dict[RowChunk, Counter[str]] = {}
     for name in names:
         try:
             backup = read_backup(target, name)
@@ -371,8 +395,8 @@ def verify_cluster_backup(location: str, target: BackupTarget, progress: Progres
             continue
         row_count = sum(chunk.row_count for chunk in backup.chunks)
         report.figures[f"backup {name}"] = {"record": backup.position, "rows": row_count}
-        if reminder := describe_outside_key(backup):
-            report.notes.append(reminder)
+        keys = _count_keys(target, backup, keys_by_chunk)
+        report.notes += _describe_outside_secrets(backup, keys)
         if backup.missing_blobs:
             count = len(backup.missing_blobs)
             report.notes.append(f"backup {name} skipped {count} damaged blobs when it was created")

@@ -32,6 +32,7 @@ from rucket.backup.node_files import (
     write_devices,
     write_small_files,
 )
+from rucket.backup.outside_keys import count_outside_keys, describe_outside_keys
 from rucket.cluster.stored_share import holds_only_share
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
@@ -92,12 +93,14 @@ class BackupReport:
         forgotten_count: the number of blobs on devices that an operator has declared lost (`rucket
             admin device forget`).
         problems: a message for each blob that could not be read.
+        outside_secrets: see `outside_secrets`.
     """
 
     manifest: BackupManifest
     copied_count: int = 0
     forgotten_count: int = 0
     problems: list[str] = field(default_factory=list)
+    outside_secrets: list[str] = field(default_factory=list)
 
 
 def backup_blob_store(disk: Disk, directory: str) -> FileBlobs:
@@ -111,6 +114,12 @@ def referenced_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
         for table, key, _, _ in rows:
             if table is Table.BLOB_REFERENCES:
                 yield BlobId(key)
+
+
+def outside_secrets(disk: Disk, checkpoint_path: str) -> list[str]:
+    """Returns a sentence for each secret that a restore needs besides the backup."""
+    keys = count_outside_keys(read_checkpoint(disk, checkpoint_path))
+    return describe_outside_keys("the backup", keys)
 
 
 def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId) -> int:
@@ -247,7 +256,8 @@ def write_backup(
     commit_small_files(disk, directory, source.files)
     _remove_replaced(disk, directory, manifest, retained)
     forgotten_count = len(copier.missing) - len(copier.problems)
-    return BackupReport(manifest, copier.copied_count, forgotten_count, copier.problems)
+    secrets = outside_secrets(disk, checkpoint.path)
+    return BackupReport(manifest, copier.copied_count, forgotten_count, copier.problems, secrets)
 
 
 def _durable_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:

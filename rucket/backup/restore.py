@@ -12,7 +12,13 @@ import posixpath
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from rucket.backup.node_backup import CHECKPOINTS, backup_blob_store, copy_blob, referenced_blobs
+from rucket.backup.node_backup import (
+    CHECKPOINTS,
+    backup_blob_store,
+    copy_blob,
+    outside_secrets,
+    referenced_blobs,
+)
 from rucket.backup.node_files import DEVICES, IDENTITY, read_backup_file, read_devices
 from rucket.backup.restored_devices import RestoredDevices
 from rucket.datadir.access import check_mounts, prepare_data_directory
@@ -194,6 +200,7 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
     try:
         verify_checkpoint(disk, path)
         blob_ids = list(referenced_blobs(disk, path))
+        report.notes += outside_secrets(disk, path)
     except FileNotFoundError:
         report.add(Area.CHECKPOINTS, manifest.checkpoint, "the file is missing")
         return report

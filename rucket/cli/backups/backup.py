@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from rucket.backup.cluster_backup import describe_outside_key
 from rucket.backup.node_backup import back_up
 from rucket.backup.restore import is_backup
 from rucket.cli.backups.cluster_backups import (
@@ -115,6 +114,8 @@ def backup(
         f"{manifest.blob_count} blobs ({manifest.blob_bytes} bytes). This run copied "
         f"{report.copied_count} blobs"
     )
+    for reminder in report.outside_secrets:
+        typer.echo(one_line(reminder))
     if report.forgotten_count:
         typer.echo(
             f"{report.forgotten_count} blobs are not in the backup, because they were on lost "
@@ -130,8 +131,8 @@ def _print_result(location: str, result: BackupResult) -> None:
         f"{location} now contains backup {backup.name}. This run copied {backup.blob_count} blobs "
         f"({backup.blob_bytes} bytes)"
     )
-    if reminder := describe_outside_key(backup):
-        typer.echo(reminder)
+    for reminder in result.outside_secrets:
+        typer.echo(one_line(reminder))
     for name in result.expired:
         typer.echo(f"removed backup {name}")
     for name in result.damaged:

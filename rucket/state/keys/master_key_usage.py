@@ -127,6 +127,11 @@ def count_next_rows(snapshot: Snapshot, usage: KeyUsage, limit: int) -> KeyUsage
 
 
 def _master_key_of_row(table: Table, value: bytes) -> bytes | None:
+    return master_key_of(encryption_of_row(table, value))
+
+
+def encryption_of_row(table: Table, value: bytes) -> bytes | None:
+    """Returns the encryption record in a row of one of the `ENCRYPTED_TABLES`, if it has one."""
     metadata: ObjectMetadata
     if table is Table.UPLOADS:
         metadata = UPLOAD.decode(value).template
@@ -134,7 +139,7 @@ def _master_key_of_row(table: Table, value: bytes) -> bytes | None:
         metadata = CONFLICT.decode(value).metadata
     else:
         metadata = OBJECT.decode(value)
-    return master_key_of(metadata.encryption)
+    return metadata.encryption
 
 
 def _normalized(counts: Mapping[bytes, int], position: bytes | None) -> KeyUsage:

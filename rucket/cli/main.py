@@ -30,6 +30,7 @@ _COMMANDS: Final = {
     "login": "rucket.cli.login.commands",
     "admin": "rucket.cli.admin.commands",
     "cluster": "rucket.cli.cluster.commands",
+    "machine": "rucket.cli.offline.machine",
     "database": "rucket.cli.offline.database",
     "geo": "rucket.cli.geo.commands",
     "verify": "rucket.cli.offline.verify",
@@ -57,6 +58,7 @@ _LINUX_COMMANDS: Final = frozenset(
         "rebuild-index",
         "repair",
         "database",
+        "machine",
     }
 )
 

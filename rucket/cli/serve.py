@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -158,17 +159,18 @@ def serve(
 
 def start_or_check(settings: Settings, *, check: bool) -> None:
     """Runs a server until it stops, or only checks whether a server could start."""
-    if (settings.machine.convert or settings.machine.peer_bind) and not settings.machine.disks:
+    machine = settings.machine
+    if (machine.convert or machine.grow_to or machine.peer_bind) and not machine.disks:
         raise ConfigurationError(
-            "machine.convert and machine.peer_bind apply only to a store with parity. Set "
-            "machine.disks, or remove these settings"
+            "machine.convert, machine.grow_to and machine.peer_bind apply only to a store with "
+            "parity. Set machine.disks, or remove these settings"
         )
-    check_only = check_start
+    check_only: Callable[[Settings], bool] = check_start
     run: Callable[[Settings, Callable[[], None]], int] = run_server
     if settings.machine.disks:
         from rucket.daemon.machine.start import check_machine_start, run_machine
 
-        check_only, run = check_machine_start, run_machine
+        check_only, run = partial(check_machine_start, preview=typer.echo), run_machine
     if check:
         configure_logging("warning", pretty=True, process="check")
         is_running = check_only(settings)

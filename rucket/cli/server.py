@@ -28,7 +28,7 @@ Set the root user's credentials in MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Like
 listens on all addresses, allows CORS requests from all origins, and accepts signatures for any
 region. The log lists the MINIO_ variables that are ignored.
 
-A new store on 3 to 16 separate disks gets parity, so it survives the loss of any disk.
+A new store on 3 to 64 separate disks gets parity, so it survives the loss of any disk.
 
 URLs in place of directories start a cluster. Give all nodes the same URLs and root credentials.
 

@@ -39,7 +39,7 @@ def usable_space(
     """
     if not cluster_map.nodes or any(node.name not in space_bytes for node in cluster_map.nodes):
         return None
-    shares = _stored_shares(cluster_map, preferred)
+    shares = stored_shares(cluster_map, preferred)
     profile = preferred and cluster_map.profile_for(preferred)
     data_count = profile.data_count if profile else 1
     return min(
@@ -65,7 +65,7 @@ def _fillable_bytes(space_bytes: int | Sequence[int], file_count: float) -> floa
 
 
 @lru_cache(maxsize=4)
-def _stored_shares(cluster_map: ClusterMap, preferred: Profile | None) -> dict[str, float]:
+def stored_shares(cluster_map: ClusterMap, preferred: Profile | None) -> dict[str, float]:
     """Returns the bytes that each node stores for each byte of large objects."""
     profile = preferred and cluster_map.profile_for(preferred)
     data_count = profile.data_count if profile else 1
@@ -90,6 +90,8 @@ def is_wider(wanted: Profile, current: Profile | None, replica_count: int) -> bo
     Args:
         current: The blob's profile, or None if the blob is replicated.
     """
+    if current is None and wanted.parity_count == 1:
+        return True  # Only a machine that promises a single failure has this profile.
     current = current or Profile(1, replica_count - 1)
     return wanted > current and wanted.parity_count >= current.parity_count
 

@@ -20,6 +20,8 @@ from rucket.model.identifiers.slot_ids import slot_count_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.cluster.members import Members
     from rucket.model.names import BlobId
     from rucket.ports.replicas import ReplicaStore
@@ -34,9 +36,17 @@ class StripeLayoutCheck:
 
     Args:
         local: The local blob store.
+        awaits_nodes: Returns whether missing nodes and disks are expected back, as they are on one
+            machine. No blob is then re-encoded for the remaining disks.
     """
 
-    def __init__(self, local: ReplicaStore, members: Members) -> None:
+    def __init__(
+        self,
+        local: ReplicaStore,
+        members: Members,
+        awaits_nodes: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._awaits_nodes = awaits_nodes
         self._local = local
         self._members = members
 
@@ -63,7 +73,7 @@ class StripeLayoutCheck:
         if coding is None:
             return False
         profile, slot_count = Profile(*coding), slot_count_of(blob_id)
-        if members.map.can_place(profile, slot_count):
+        if members.map.can_place(profile, slot_count) or self._awaits_nodes():
             return False
         if not members.full_map.can_place(profile, slot_count):
             return True

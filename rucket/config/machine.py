@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Annotated, Self
 
-from pydantic import AfterValidator, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
-from rucket.cluster.machine_layout import DISK_COUNT_MAX, DISK_COUNT_MIN
+from rucket.cluster.machine_layout import DISK_COUNT_MAX, DISK_COUNT_MIN, NODE_COUNT_MAX
 from rucket.config.section import OptionalAddress, Section
 from rucket.config.storage import absolute_path
 from rucket.model.encoding.bind_address import PORT_MAX, parse_bind_address
@@ -17,17 +17,21 @@ class MachineSettings(Section):
     """``[machine]``, for one machine that stores parity across its disks. Used by the supervisor.
 
     Attributes:
-        disks: a directory on each of 3 to 16 separate disks, in any order. This setting overrides
+        disks: a directory on each of 3 to 64 separate disks, in any order. This setting overrides
             `storage.data_dir`, and excludes `storage.devices`. ``rucket server`` sets it for a new
             store.
         convert: give parity to the single server whose data directory is the first of the disks.
             The conversion cannot be undone.
+        grow_to: the number of disks that the store should have. If the store has fewer disks, the
+            next start adds the empty directories of `disks`. This cannot be undone. ``rucket serve
+            --check`` shows the plan.
         peer_bind: address at which nodes on other machines reach this machine's first node. Each
             node uses two consecutive ports. By default, the nodes use free ports on loopback.
     """
 
     disks: tuple[Annotated[Path, AfterValidator(absolute_path)], ...] = ()
     convert: bool = False
+    grow_to: int = Field(default=0, ge=0, le=DISK_COUNT_MAX)
     peer_bind: OptionalAddress = ""
 
     @model_validator(mode="after")
@@ -46,9 +50,10 @@ class MachineSettings(Section):
         if not self.peer_bind:
             return self
         address = parse_bind_address(self.peer_bind)
-        if address.host in ("0.0.0.0", "::") or address.port + DISK_COUNT_MAX > PORT_MAX:  # noqa: S104 -- compared, not bound
+        port_count = 2 * NODE_COUNT_MAX
+        if address.host in ("0.0.0.0", "::") or address.port + port_count > PORT_MAX:  # noqa: S104 -- compared, not bound
             raise ValueError(
                 f"peer_bind is {address}, but other machines need a specific IP address and up to "
-                f"{DISK_COUNT_MAX} consecutive ports. Use a value such as 10.0.0.1:9010"
+                f"{port_count} consecutive ports. Use a value such as 10.0.0.1:9010"
             )
         return self

@@ -21,7 +21,7 @@ from pydantic import SecretStr, ValidationError
 from rucket.config import minio_cluster
 from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.declare import BucketDeclaration
-from rucket.config.parity import with_parity
+from rucket.config.parity import PARITY_VARIABLE, with_parity
 from rucket.config.settings import (
     DEFAULT_SECRET_ACCESS_KEY,
     SECRET_LENGTH_MIN,
@@ -31,8 +31,9 @@ from rucket.config.text_files import read_text
 from rucket.datadir.access import refuse_minio_data
 from rucket.model import layout
 from rucket.model.encoding.bind_address import PORT_MAX, parse_host
-from rucket.model.errors import ConfigurationError, DataDirectoryError
+from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.net.cluster.member_identity import derive_key, derive_secret
+from rucket.store.blobs.device_preparation import read_registry
 from rucket.validation.units import parse_quantity
 
 if TYPE_CHECKING:
@@ -195,15 +196,16 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     if any("://" in word for word in words):
         drives = _drives_of_urls(words, sources, credentials, variables)
     else:
-        drives = _Drives(_directories(words))
+        drives = _Drives(expand_directories(words))
     directories = drives.directories
     storage = _node_storage(directories) if drives.defaults else _storage(directories)
     sources.append(("the data directories", storage))
     settings = _with_credentials(_load(sources, drives), credentials, warnings)
     if not drives.defaults:
-        settings = with_parity(settings, directories) or _without_parity(
-            settings, directories, warnings
-        )
+        protected = with_parity(settings, directories, variables.values.get(PARITY_VARIABLE, ""))
+        if protected is not None:
+            variables.used.add(PARITY_VARIABLE)
+        settings = protected or _without_parity(settings, directories, warnings)
     settings = _with_buckets(settings, variables, warnings)
     if ignored := sorted(
         name for name in {*variables.values, *environment} - variables.used if _is_minio(name)
@@ -428,7 +430,8 @@ def _drive_arguments(command: MinioCommand, variables: _Variables) -> Sequence[s
     return command.directories or variables.first("MINIO_VOLUMES", "MINIO_DATA_DIR")[1].split()
 
 
-def _directories(words: Sequence[str]) -> list[Path]:
+def expand_directories(words: Sequence[str]) -> list[Path]:
+    """Returns the directories that arguments such as ``/data{1...4}`` stand for."""
     if not words and any(map(os.path.ismount, (_BITNAMI_DATA, *_BITNAMI_DATA.parents[:-1]))):
         words = [str(_BITNAMI_DATA)]
     names = [name for word in words for name in _expand_ranges(word)]
@@ -467,7 +470,7 @@ def _without_parity(
         return settings
     warnings.append(
         f"Objects are spread over {len(directories)} directories without redundancy, and "
-        f"{directories[0]} holds all metadata. Only a new store on 3 to 16 empty directories on "
+        f"{directories[0]} holds all metadata. Only a new store on 3 to 64 empty directories on "
         "separate disks gets parity. To convert this store, see docs/guides/one-machine.md."
     )
     if "warn_without_redundancy" in settings.storage.model_fields_set:
@@ -479,13 +482,18 @@ def _without_parity(
 def _check_directories(settings: Settings) -> None:
     """Checks that the data directories are free of MinIO's data, and are writable.
 
+    A device that the server already knows may have failed. The server then starts without it.
+
     Raises:
         DataDirectoryError: A directory is unusable.
     """
     paths = [settings.storage.data_dir, *(each.path for each in settings.storage.devices)]
     for path in paths:
         refuse_minio_data(path)
-    for path in paths:
+    directory, known = settings.storage.directory, set[str]()
+    with suppress(OperatingError):  # The server reports an unreadable registry.
+        known = {it.path for it in read_registry(directory.disk, directory.devices) if it.device_id}
+    for path in (each for each in paths if str(each) not in known):
         nearest = next(each for each in (path, *path.absolute().parents) if os.path.lexists(each))
         if not os.access(nearest, os.W_OK | os.X_OK):
             owner = f"{os.geteuid()}:{os.getegid()}"

@@ -611,6 +611,11 @@ class Settings(BaseSettings):
                 raise ValueError(
                     "database.url needs a cluster: set cluster.peers or cluster.discover"
                 )
+            if self.storage.old_devices:
+                raise ValueError(
+                    "storage.old_devices applies only to a cluster node. Remove the setting. A "
+                    "machine with parity finds its old disks among machine.disks"
+                )
             return self
         if not self.storage.sync.is_always:
             raise ValueError("storage.sync is not supported in a cluster: remove the setting")

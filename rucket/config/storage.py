@@ -18,6 +18,7 @@ from rucket.store.sync_strategy import SyncMode, SyncStrategy
 
 _MS_PER_S = 1000
 DEVICES_MAX: Final = 255
+OLD_DEVICES_MAX: Final = 64
 
 
 def absolute_path(path: Path) -> Path:
@@ -230,6 +231,9 @@ class StorageSettings(Section):
         data_dir: data directory, which holds the metadata. It also holds the blobs unless `devices`
             is set.
         devices: devices for blobs. Default: the ``blobs`` directory in `data_dir`.
+        old_devices: directories of a cluster node's devices whose disks have been replaced. The
+            node reads blobs from them and copies those blobs to its devices. It never writes to
+            them.
         finish_upgrades: controls when a new release starts writing formats that the previous
             release cannot read. With ``auto``, each node switches on its first start. With
             ``manual``, you can roll back until you run ``rucket cluster finish-upgrade``.
@@ -247,6 +251,9 @@ class StorageSettings(Section):
         default=Path("data"), validate_default=True
     )
     devices: tuple[DeviceSettings, ...] = Field(default=(), max_length=DEVICES_MAX)
+    old_devices: tuple[Annotated[Path, AfterValidator(absolute_path)], ...] = Field(
+        default=(), max_length=OLD_DEVICES_MAX
+    )
     finish_upgrades: Literal["auto", "manual"] = "auto"
     inline_size_bytes_max: int | None = Field(default=None, ge=0, le=8 * 1024)
     warn_without_redundancy: bool = False
@@ -285,7 +292,7 @@ class StorageSettings(Section):
 
     @model_validator(mode="after")
     def _check_devices(self) -> Self:
-        paths = [device.path for device in self.devices]
+        paths = [*(device.path for device in self.devices), *self.old_devices]
         for path in paths:
             if paths.count(path) > 1:
                 raise ValueError(f"two devices have the path {path}")
@@ -294,7 +301,9 @@ class StorageSettings(Section):
                 raise ValueError(
                     f"the device directory {inner[0]} is inside the device directory {path}"
                 )
-        if paths and not any(device.weight > 0 and not device.draining for device in self.devices):
+        if self.devices and not any(
+            device.weight > 0 and not device.draining for device in self.devices
+        ):
             raise ValueError(
                 "no device can accept blobs, because all devices have weight 0 or are draining. "
                 "At least one device must accept new data"

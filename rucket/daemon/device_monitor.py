@@ -34,7 +34,12 @@ def member_of(settings: Settings) -> ClusterMember | None:
         return None
     key = derive_key(cluster.secret.get_secret_value(), "devices")
     fingerprint = hashlib.sha256(key).hexdigest()[:32]
-    return ClusterMember(cluster.node_id, fingerprint, uses_raft=not settings.database.is_enabled)
+    return ClusterMember(
+        cluster.node_id,
+        fingerprint,
+        uses_raft=not settings.database.is_enabled,
+        adopts_disks=not settings.machine.disks,
+    )
 
 
 def start_device_monitor(
@@ -48,9 +53,8 @@ def start_device_monitor(
     directory, member = host.directory(settings.storage.data_dir), member_of(settings)
     recovery = DeviceRecovery(directory, host, devices.flags, mount_of)
     ownership = None if member is None else DeviceOwnership(context, directory, devices, member)
-    # A single server has no other copy of the lost blobs, so its operator decides. The supervisor
-    # of a machine adopts new disks itself.
-    replaces = member is not None and not settings.machine.disks
+    # A single server has no other copy of the lost blobs, so its operator decides.
+    replaces = member is not None and member.adopts_disks
     monitor = _DeviceMonitor(context, recovery, ownership, replaces=replaces)
     spawn = context.tasks.spawn_essential
     return [

@@ -74,7 +74,7 @@ async def main(
     certificate = await wait_for_certificate(settings.server, stop)
     if stop.is_set():
         return
-    parts = build_gateway(settings, row_versions)
+    parts = build_gateway(settings, row_versions, SIBLINGS.machine)
     parts.commits.start()
     recorder = RequestRecorder(
         parts.context.clock,
@@ -159,9 +159,10 @@ async def main(
         tuple(map(ip_network, settings.server.proxy_networks)),
         s3_application.early_refusals if build_console is None else None,
     )
-    has_layout = partial(_has_layout, settings, parts.cluster)
+    has_layout = partial(_has_layout, settings, parts.cluster, parts.context)
     if listener := await SIBLINGS.await_listener(parts.context, stop, has_layout):
         server.listen_on(listener, *options)
+        SIBLINGS.share_port(parts.context, server)
     else:
         await server.listen(address.host, address.port, *options)
     if certificate is not None:
@@ -196,13 +197,14 @@ async def main(
         await tracing.exporter.close()
 
 
-def _has_layout(settings: Settings, cluster: ClusterParts | None) -> bool:
+def _has_layout(settings: Settings, cluster: ClusterParts | None, context: GatewayContext) -> bool:
     """Whether placement uses all disks of a machine with parity, unless that is turned off."""
-    if cluster is None or settings.cluster.fragments_per is not FragmentsPer.DISK:
+    is_per_disk = settings.cluster.fragments_per is FragmentsPer.DISK
+    if cluster is None or context.machine is None or not is_per_disk:
         return True
     placement = cluster.members.full_map
     disk_count = sum(node.disk_count for node in placement.nodes)
-    return placement.policy.is_per_disk and disk_count >= len(settings.machine.disks)
+    return placement.policy.is_per_disk and disk_count >= len(context.machine.view().members)
 
 
 def _limits(settings: ServerSettings) -> HttpLimits:

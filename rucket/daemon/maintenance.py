@@ -19,6 +19,7 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.device_monitor import start_device_monitor
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import DiscoveredCluster, follow_members
+from rucket.daemon.siblings import SIBLINGS
 from rucket.daemon.telemetry.span_export import trace_background_work
 from rucket.daemon.wiring.build import (
     build_maintenance,
@@ -74,6 +75,7 @@ async def main(
         resources,
         peers,
         guarded_clock=GUARDED_CLOCK,
+        machine=SIBLINGS.machine,
     )
     index_repair = IndexRepair(resources.directory, resources.disk, is_member=cluster is not None)
     work = build_jobs(settings, ports, index_repair)

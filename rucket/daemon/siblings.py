@@ -10,8 +10,10 @@ from __future__ import annotations
 import mmap
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
+from rucket.daemon.machine_board import BoardLink
+from rucket.daemon.port_sharing import share_port
 from rucket.observe.log import process_name
 from rucket.service.health_checks import HealthChecks
 
@@ -19,6 +21,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rucket.daemon.child import StopSignal
+    from rucket.daemon.machine_board import MachineBoard
+    from rucket.net.http.server import HttpServer
+    from rucket.ports.machine import Machine
+    from rucket.ports.tasks import Task
     from rucket.service.context import GatewayContext
 
 _POLL_INTERVAL_S: Final = 0.1
@@ -46,14 +52,26 @@ class DrainBarrier:
 
 
 class Siblings:
-    """A node's link to the other nodes of its machine. It has no effect before `prepare`."""
+    """A node's link to the other nodes of its machine. It has no effect before `prepare`.
+
+    Attributes:
+        machine: the link to the machine's supervisor, or None on any other server.
+    """
 
     def __init__(self) -> None:
         self._listeners: Mapping[str, tuple[int, socket.socket]] = {}
         self._barrier: DrainBarrier | None = None
+        self._board: MachineBoard | None = None
+        self._node = ""
+        self._sharing: Task[NoReturn] | None = None
+        self.machine: Machine | None = None
 
     def prepare(
-        self, listeners: Mapping[str, tuple[int, socket.socket]], barrier: DrainBarrier
+        self,
+        node: str,
+        listeners: Mapping[str, tuple[int, socket.socket]],
+        barrier: DrainBarrier,
+        board: MachineBoard,
     ) -> None:
         """Makes this process the supervisor of one of a machine's nodes.
 
@@ -61,6 +79,7 @@ class Siblings:
             listeners: the position in `barrier` and the bound socket of each gateway, by name.
         """
         self._listeners, self._barrier = listeners, barrier
+        self._node, self._board, self.machine = node, board, BoardLink(board, node)
 
     @property
     def exist(self) -> bool:
@@ -93,9 +112,18 @@ class Siblings:
         self._barrier.set_serving(position, is_serving=True)
         return listener.dup()
 
+    def share_port(self, context: GatewayContext, server: HttpServer) -> None:
+        """Starts `rucket.daemon.port_sharing` for a gateway that has begun to listen."""
+        assert self._board is not None, "only the gateway of a machine gets a listener"
+        sharing = share_port(context, server, self._board, (self._node, _gateway_name()))
+        self._sharing = context.tasks.spawn_essential(sharing, "port-sharing")
+
     def stop_listening(self) -> None:
         """Takes this gateway off the port, although other processes still have its socket open."""
-        if self._barrier is not None:
+        if self._sharing is not None:
+            self._sharing.cancel()
+        if self._board is not None:
+            self._board.readiness[self._node, _gateway_name()].clear()
             stop_listening(self._own()[1])
 
     async def await_drained(self, context: GatewayContext, deadline_s: float) -> None:
@@ -109,7 +137,11 @@ class Siblings:
             await context.tasks.sleep(_POLL_INTERVAL_S)
 
     def _own(self) -> tuple[int, socket.socket]:
-        return self._listeners[process_name().rpartition("/")[2]]
+        return self._listeners[_gateway_name()]
+
+
+def _gateway_name() -> str:
+    return process_name().rpartition("/")[2]
 
 
 def stop_listening(listener: socket.socket) -> None:

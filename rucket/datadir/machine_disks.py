@@ -2,122 +2,49 @@
 
 ::
 
-    machine.json     which disk of which store this is, and what the store knows about its disks
+    machine.json     which disk of which store this is (`rucket.datadir.machine_records`)
     node_data/       the data directory of a node, on the node's first disk
     blobs_3_1/       the blob device of disk 3, in its first generation
-    replace          created by an operator, to confirm that an empty directory replaces a disk
-
-Every disk has the whole record, so any of them may be missing. A disk that replaces another disk
-gets the next generation, which makes the old disk obsolete even if it returns.
+    replace          created by an operator, to confirm that an empty directory replaces a disk.
+                     It may contain the path of a working disk, which is then replaced.
 """
 
 from __future__ import annotations
 
+import codecs
 import os
 import threading
 from collections import Counter
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.machine_layout import DISK_COUNT_MAX, DISK_COUNT_MIN, layout_for
 from rucket.datadir.declared_mounts import location_in_file_system
+from rucket.datadir.disk_adoption import CONFIRMATION_NAME
+from rucket.datadir.machine_records import (
+    RECORD_NAME,
+    RECORD_SIZE_BYTES_MIN,
+    decode_record,
+    merge_records,
+)
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError, OperatingError, UnknownFormatError
 from rucket.store.empty_directories import list_content
-from rucket.store.small_documents import DocumentFormat
+from rucket.store.space_budget import SpaceBudget
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
+    from rucket.datadir.machine_records import DiskRecord, Store
     from rucket.ports.clock import Clock
-
-RECORD_NAME: Final = "machine.json"
-DATA_NAME: Final = "node_data"
-CONFIRMATION_NAME: Final = "replace"
 
 HANGING_S: Final = 20.0
 """A disk that has not responded for this long counts as failed."""
 
 _SPARE_DISK_WAIT_S: Final = 3.0
-
-
-@dataclass(frozen=True, slots=True)
-class KnownDisk:
-    """What a store knows about one of its disks.
-
-    Attributes:
-        generation: 1 for the original disk, and one more for each replacement.
-        path: the path at which the disk was added.
-        location: the path of the directory within its own file system. It changes when the disk is
-            unmounted, even in a container that sees only a bind mount.
-    """
-
-    generation: int
-    path: str
-    location: str
-
-
-@dataclass(frozen=True, slots=True)
-class Store:
-    """The identity of a store and its disks.
-
-    Attributes:
-        secret: the generated value of `cluster.secret`.
-        is_converted: whether the first disk began as the data directory of a single server.
-        sealing_key: the sealing key of that server, as hexadecimal digits. Otherwise empty.
-    """
-
-    store_id: str
-    secret: str = field(repr=False)
-    disks: tuple[KnownDisk, ...]
-    is_converted: bool = False
-    sealing_key: str = field(default="", repr=False)
-
-    def data_dir(self, number: int, path: Path) -> Path:
-        """Returns the data directory on a node's first disk."""
-        return path if self._is_single_server(number) else path / DATA_NAME
-
-    def device(self, number: int, path: Path) -> Path:
-        """Returns the directory of the blob device on a disk."""
-        if self._is_single_server(number):
-            return path / "blobs"
-        return path / f"blobs_{number + 1}_{self.disks[number].generation}"
-
-    def _is_single_server(self, number: int) -> bool:
-        return self.is_converted and number == 0 and self.disks[0].generation == 1
-
-
-@dataclass(frozen=True, slots=True)
-class DiskRecord:
-    """The content of ``machine.json``. `number` is the disk's position in `store.disks`."""
-
-    number: int
-    store: Store
-
-
-def _decode(fields: Any) -> DiskRecord:
-    disks = tuple(KnownDisk(**each) for each in fields["store"]["disks"])
-    number = fields["number"]
-    if not DISK_COUNT_MIN <= len(disks) <= DISK_COUNT_MAX or number not in range(len(disks)):
-        raise ValueError("the disk numbers are out of range")
-    return DiskRecord(number, Store(**{**fields["store"], "disks": disks}))
-
-
-RECORD: Final = DocumentFormat[DiskRecord](1, "disk", asdict, _decode)
-
-
-def write_record(path: Path, record: DiskRecord) -> None:
-    """Durably writes the record of a disk, and creates the directory if necessary.
-
-    Raises:
-        StorageFullError, DeviceError: the record cannot be written.
-    """
-    disk = OsDisk()
-    disk.make_directory(str(path))
-    RECORD.write(disk, str(path / RECORD_NAME), record)
+_CONFIRMATION_SIZE_BYTES_MAX: Final = 16 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +57,9 @@ class DiskState:
         is_used: whether a node has stored anything on this disk.
         location: see `KnownDisk.location`. Unset on a disk in use.
         is_confirmed: whether an operator has asked to use the directory as a replacement.
+        predecessor: the path of the disk that the operator wants to replace, if one is named.
+        space: the size and free space of the disk, unless it has failed.
+        has_short_record: whether the record lacks its padding.
     """
 
     record: DiskRecord | None = None
@@ -139,6 +69,9 @@ class DiskState:
     is_used: bool = False
     location: str = ""
     is_confirmed: bool = False
+    predecessor: str = ""
+    space: SpaceBudget | None = None
+    has_short_record: bool = False
 
     @property
     def is_empty(self) -> bool:
@@ -148,21 +81,28 @@ class DiskState:
 
 def inspect_disk(path: Path) -> DiskState:
     """Reads the state of a disk. Writes nothing. This call blocks."""
-    record = None
+    record, is_short = None, False
     try:
         with suppress(FileNotFoundError):
-            record = _read_record(path / RECORD_NAME)
+            text = _read_uncached(path / RECORD_NAME)
+            record = decode_record(text, str(path / RECORD_NAME))
+            is_short = len(text) < RECORD_SIZE_BYTES_MIN
             _require_writable(path / RECORD_NAME)
         names = _owned_names(path)
         is_used = any(map(layout.MACHINE_DISK.subdirectory, names))
+        nearest = next(each for each in (path, *path.parents) if each.exists())
+        space = SpaceBudget.measure(OsDisk(), str(nearest))
         if record is not None and is_used:
-            return DiskState(record, is_used=True)
+            return DiskState(record, is_used=True, space=space, has_short_record=is_short)
+        is_confirmed = CONFIRMATION_NAME in names
         return DiskState(
             record,
             content=_content(path),
             is_used=is_used,
             location=location_in_file_system(OsDisk(), os.path.realpath(path)),
-            is_confirmed=CONFIRMATION_NAME in names,
+            is_confirmed=is_confirmed,
+            predecessor=_read_confirmation(path / CONFIRMATION_NAME) if is_confirmed else "",
+            space=space,
         )
     except UnknownFormatError as error:
         return DiskState(failure=str(error), is_used=True)
@@ -170,20 +110,29 @@ def inspect_disk(path: Path) -> DiskState:
         return DiskState(record, failure=str(error))
 
 
-def _read_record(file: Path) -> DiskRecord:
+def _read_uncached(file: Path) -> bytes:
     with file.open("rb") as stream:
         # A cached record would hide a disk that has died or hangs.
         os.posix_fadvise(stream.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        return RECORD.decode(stream.read(), str(file))
+        return stream.read()
+
+
+def _read_confirmation(file: Path) -> str:
+    with file.open("rb") as stream:
+        text = stream.read(_CONFIRMATION_SIZE_BYTES_MAX)
+    is_utf16 = text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return text.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").strip()
 
 
 def _require_writable(file: Path) -> None:
     """Fails on a read-only file system and blocks on a frozen one, without writing anything.
 
-    The kernel acquires write access before it notices that the file is not a directory.
+    The kernel acquires write access before it notices that the file is not a directory. After an
+    error, ext4 leaves its mount writable since Linux 6.12, but refuses to open a file for writing.
     """
     with suppress(NotADirectoryError):
         file.rmdir()
+    os.close(os.open(file, os.O_WRONLY | os.O_CLOEXEC))
 
 
 def _owned_names(path: Path) -> list[str]:
@@ -231,7 +180,7 @@ class DiskSurvey:
         """
         states = self.poll(_SPARE_DISK_WAIT_S)
         store, slow_count = find_store(states), sum(each.is_hanging for each in states.values())
-        spare_count = 0 if store is None else layout_for(len(store.disks)).tolerated_count
+        spare_count = 0 if store is None else store.layout.tolerated_count
         failed_count = sum(each.record is None or bool(each.failure) for each in states.values())
         return self.poll() if slow_count and failed_count > spare_count else states
 
@@ -276,20 +225,11 @@ def find_store(states: Mapping[Path, DiskState]) -> Store | None:
             f"the disks {format_paths(records)} belong to different stores. List only the disks "
             "of one store"
         )
-    first = next(each.store for each in records.values() if each.store.store_id == counts[0][0])
-    store = merge_records(first, records.values())
+    store = merge_records([it for it in records.values() if it.store.store_id == counts[0][0]])
     is_untouched = all(each.generation == 1 for each in store.disks) and not any(
         each.is_used or each.failure for each in states.values()
     )
     return None if is_untouched and len(records) < len(store.disks) else store
-
-
-def merge_records(store: Store, records: Iterable[DiskRecord]) -> Store:
-    """Returns the store with the newest generation of each disk that any of its records knows."""
-    versions = [store.disks]
-    versions += [each.store.disks for each in records if each.store.store_id == store.store_id]
-    newest = (max(known, key=lambda each: each.generation) for known in zip(*versions, strict=True))
-    return replace(store, disks=tuple(newest))
 
 
 def refuse_machine_disk(path: Path) -> None:

@@ -16,20 +16,26 @@ from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.config.storage import PackedSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
+from rucket.datadir.disk_adoption import remove_confirmation
 from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.devices.file_caches import open_segments_max
 from rucket.devices.previous_node import ClusterMember, PreviousNode, find_previous_node
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import separate_disk_keys
 from rucket.jobs.reclaiming.compaction import Compaction
-from rucket.model.errors import DataDirectoryError, DeviceError, FilePermissionError
+from rucket.model.errors import (
+    DataDirectoryError,
+    DeviceError,
+    FilePermissionError,
+    OperatingError,
+)
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.metrics.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
 from rucket.ports.tasks import next_poll
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
 from rucket.runtime.system import SystemRandom
-from rucket.store.blobs.blob_ids import packed_id_prefix
+from rucket.store.blobs.blob_ids import DEVICE_NUMBER_MAX, packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
@@ -37,6 +43,7 @@ from rucket.store.blobs.device_preparation import (
     DeviceOwner,
     check_devices,
     prepare_devices,
+    read_identity,
     read_registry,
     record_drained,
     write_registry,
@@ -57,7 +64,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rucket.config.storage import StorageSettings
-    from rucket.model.errors import OperatingError
     from rucket.model.names import BlobId
     from rucket.observe.metrics.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
     from rucket.ports.disk import Disk
@@ -131,6 +137,8 @@ def prepare_node_devices(
     identity = directory.prepare(
         host.clock, random, finalizes_upgrades=storage.finalizes_upgrades, node_id=node_id
     )
+    if node_id:
+        remove_confirmation(disk, directory.root)
     paths = _paths_to_use(disk, directory, storage)
     for device in storage.devices:
         if str(device.path) not in paths:
@@ -277,6 +285,7 @@ class NodeDevices:
         forgotten: identifies the blobs on devices that an operator has declared lost (`rucket
             admin device forget`).
         replaced: the same for the disks that a single server has replaced, by device number.
+        old: the readable devices of `storage.old_devices`.
     """
 
     blobs: NodeBlobs
@@ -288,6 +297,7 @@ class NodeDevices:
     flags: DeviceFlags
     draining: tuple[KnownDevice, ...]
     replaced: dict[int, ForgottenBlobs] = field(default_factory=dict)
+    old: tuple[BlobDevice, ...] = ()
 
     def deferred_syncs(self) -> dict[int, DeferredSync]:
         """Returns the syncer of each device with deferred syncs, by device number."""
@@ -382,6 +392,7 @@ class DeviceDrainer:
         directory: DataDirectory,
         referenced_blobs: BlobsByPrefix,
         observer: DeviceDrainMetrics,
+        keeps_files: Callable[[], bool] = lambda: False,
     ) -> None:
         number = device.number
         source = devices.by_number[number]
@@ -392,6 +403,7 @@ class DeviceDrainer:
             lambda segment_id: referenced_blobs(packed_id_prefix(number, segment_id)),
             observer,
             referenced_blobs,
+            keeps_files,
         )
         self._rescue = DeviceRescue(number, source, devices.blobs, referenced_blobs, observer)
         self._flags = devices.flags
@@ -430,6 +442,13 @@ class DeviceDrainer:
         count = (self._rescue if is_failed else self._drain).stuck_count
         self._hold(f"has damaged or locked blobs or segments: {count}" if count else "")
         return size_bytes
+
+
+def find_drained(devices: NodeDevices, directory: DataDirectory) -> list[bool]:
+    """Returns whether each of the open draining devices has become empty. This call blocks."""
+    numbers = {each.number for each in devices.draining}
+    registry = read_registry(directory.disk, directory.devices) if numbers else ()
+    return [each.use is DeviceUse.DRAINED for each in registry if each.number in numbers]
 
 
 def open_node_devices(
@@ -545,6 +564,7 @@ def open_node_devices(
     has_moved_blobs = any(known.was_drained for known in registry) or (
         not has_peers and any(number and _has_replicas(each) for number, each in by_number.items())
     )
+    old = _open_old_devices(storage, host) if storage and not reads_all_headers else ()
     replaced: dict[int, ForgottenBlobs] = {}
 
     def note_replacements(known_devices: Iterable[KnownDevice]) -> None:
@@ -554,17 +574,19 @@ def open_node_devices(
                 replaced[each.number] = lost
 
     def explain_missing(blob_id: BlobId) -> None:
+        for number in () if has_peers else by_number:
+            flags.has(number, DeviceFlag.LOST)  # This notices a replacement by another process.
         for each in tuple(replaced.values()):
             each.explain_replaced(blob_id)
 
     note_replacements(registry)
     node_blobs = NodeBlobs(
-        devices,
+        [*devices, *old],
         disk,
         flags,
         host.random,
         host.clock,
-        has_relocated_blobs=has_moved_blobs,
+        has_relocated_blobs=has_moved_blobs or bool(old),
         stalled_s=stalled_s,
         has_replicas=has_peers,
         cluster_version=cluster_version,
@@ -603,7 +625,24 @@ def open_node_devices(
         flags,
         draining,
         replaced,
+        old,
     )
+
+
+def _open_old_devices(storage: StorageSettings, host: Host) -> tuple[BlobDevice, ...]:
+    """Opens the old devices under unused numbers, because a new disk may have their own number."""
+    devices = []
+    for position, path in enumerate(map(str, storage.old_devices), 1):
+        try:
+            identity = read_identity(host.open_disk(), posixpath.join(path, IDENTITY_NAME))
+        except (FileNotFoundError, OperatingError) as error:
+            _logger.warning("the old device %s is not used: %s", path, error)
+            continue
+        count = len(storage.devices) + len(storage.old_devices)
+        blobs = open_device(identity.number, path, host=host, device_count=count, has_identity=True)
+        number = DEVICE_NUMBER_MAX - position
+        devices.append(BlobDevice(number, path, blobs, 0.0, is_draining=True, is_old=True))
+    return tuple(devices)
 
 
 def _has_identity(disk: Disk, path: str) -> bool:

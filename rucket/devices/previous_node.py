@@ -8,11 +8,14 @@ them with the cluster's index.
 
 from __future__ import annotations
 
+import os
 import posixpath
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from rucket.datadir.declared_mounts import location_in_file_system, mount_point_of
+from rucket.datadir.disk_adoption import CONFIRMATION_NAME, Adoption, judge_empty_directory
 from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError
 from rucket.store.blobs.device_preparation import read_identity
 from rucket.store.blobs.device_records import (
@@ -38,11 +41,13 @@ class ClusterMember:
     Attributes:
         cluster: a fingerprint of `cluster.secret`.
         uses_raft: False if the metadata is in a database.
+        adopts_disks: False for a node of one machine, whose supervisor adopts new disks.
     """
 
     name: str
     cluster: str
     uses_raft: bool = True
+    adopts_disks: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +75,8 @@ def find_previous_node(
     `check_devices` then refuses the devices whose node ID differs from the returned ID.
 
     Raises:
-        DataDirectoryError: a device belongs to another node or to another cluster.
+        DataDirectoryError: a device belongs to another node or to another cluster, or the disk
+            of the data directory is not mounted.
         CorruptionError, UnknownFormatError: an identity file cannot be decoded.
     """
     identities: dict[str, DeviceIdentity] = {}
@@ -85,6 +91,8 @@ def find_previous_node(
         return PreviousNode()
     # The copy of the registry keeps the numbers of absent devices reserved.
     newest = max(owners, key=lambda each: (len(each.devices), each.written_ms), default=None)
+    if newest is not None and member.adopts_disks:
+        _require_new_disk(directory, newest)
     known = {
         each.number: each if each.path in paths else _removed(each)
         for each in (() if newest is None else newest.devices)
@@ -97,6 +105,34 @@ def find_previous_node(
             known[identity.number] = replace(entry, device_id=identity.device_id)
     registry = tuple(replace(known[number], is_unconfirmed=True) for number in sorted(known))
     return PreviousNode(node_id, registry)
+
+
+def _require_new_disk(directory: DataDirectory, owner: OwnerRecord) -> None:
+    """Refuses an empty data directory that is only the mount point of the node's previous disk."""
+    root, resolved = directory.root, os.path.realpath(directory.root)
+    before = owner.data_location if owner.data_dir == root else ""
+    location = location_in_file_system(directory.disk, resolved)
+    # An unmounted path gains a prefix. Any other location is that of another volume.
+    if not before or not location.endswith(before.rstrip("/")):
+        return
+    adoption = judge_empty_directory(
+        is_mounted_as_before=location == before,
+        is_mount_point=mount_point_of(directory.disk, root, os.path.realpath) == resolved,
+        lacks_mount=False,  # `check_mounts` reports this with the name of the mount.
+        is_confirmed=os.path.lexists(posixpath.join(root, CONFIRMATION_NAME)),
+    )
+    if adoption is Adoption.UNMOUNTED:
+        raise DataDirectoryError(
+            f"the data directory {root} is empty, and the disk that held it is not mounted. The "
+            "node would rebuild its metadata on the disk below. Mount the old disk or an empty "
+            "disk, or set storage.data_dir to another path"
+        )
+    if adoption is Adoption.UNCONFIRMED:
+        raise DataDirectoryError(
+            f"the data directory {root} is empty, but may not be on a new disk, because it is "
+            "mounted differently than before. Mount the old disk. If the directory is on a new "
+            f"disk, run `touch {root}/{CONFIRMATION_NAME}`"
+        )
 
 
 def _removed(device: KnownDevice) -> KnownDevice:

@@ -4,12 +4,13 @@
 
     at the device's path          result
     its own identity              in use. A lost device is tested and then used again.
-    nothing, on another mount     lost. The disk is unmounted, so nothing is written.
+    nothing, and no mount         lost. The disk is unmounted, so nothing is written.
+    nothing, on another mount     lost, until an operator confirms the replacement
     nothing, on the same mount    lost, until the empty disk replaces the previous disk
     anything else                 lost. Nothing is written.
 
 A replacement keeps the device number, so the set of devices in a running process never changes. It
-gets a new device ID, so the previous disk is refused if it ever comes back.
+gets a new device ID, so the previous disk can come back only as one of `storage.old_devices`.
 """
 
 from __future__ import annotations
@@ -24,6 +25,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.datadir.declared_mounts import describe_mount, missing_mount
+from rucket.datadir.disk_adoption import (
+    CONFIRMATION_NAME,
+    Adoption,
+    judge_empty_directory,
+    remove_confirmation,
+)
 from rucket.datadir.host import SYSTEM_HOST
 from rucket.devices.node_devices import device_owner
 from rucket.model.errors import (
@@ -124,7 +131,7 @@ class DeviceRecovery:
         if device is None:
             raise InvalidRequest(f"Device {number} has been removed.")
         if not self._is_mounted(device):
-            self._replace(device)
+            self._replace(device, is_confirmed=True)
         elif device.is_unconfirmed:
             raise InvalidRequest(
                 f"The disk at {device.path} is not empty, and is not yet known to belong to this "
@@ -186,29 +193,41 @@ class DeviceRecovery:
     def _is_system_mount(self, mount: str) -> bool:
         return mount in (self._mount_of("/"), self._mount_of(self._directory.root))
 
-    def _is_disk_mounted_at(self, device: KnownDevice) -> bool:
-        """Returns whether the path leads to a disk, and not to the directory below its mount."""
+    def _judge(self, device: KnownDevice, *, is_confirmed: bool) -> Adoption:
         mount = self._mount_of(device.path)
-        if missing_mount(self._disk, device.path, os.path.realpath) is not None:
+        return judge_empty_directory(
+            is_mounted_as_before=(
+                mount == device.mount if device.mount else not self._is_system_mount(mount)
+            ),
+            is_mount_point=mount.endswith(f" on {os.path.realpath(device.path)}"),
+            lacks_mount=missing_mount(self._disk, device.path, os.path.realpath) is not None,
+            is_confirmed=is_confirmed or self._has_confirmation(device),
+        )
+
+    def _has_confirmation(self, device: KnownDevice) -> bool:
+        try:
+            self._disk.modified_ms(posixpath.join(device.path, CONFIRMATION_NAME))
+        except (FileNotFoundError, DeviceError):
             return False
-        return mount == device.mount if device.mount else not self._is_system_mount(mount)
+        return True
 
     def _try_replacement(self, device: KnownDevice) -> None:
-        if not self._is_disk_mounted_at(device):
+        if self._judge(device, is_confirmed=False) is Adoption.UNMOUNTED:
             return
         try:
-            self._replace(device)
+            self._replace(device, is_confirmed=False)
         except InvalidRequest as error:
             if self._refusals.get(device.number) != str(error):
                 self._refusals[device.number] = str(error)
                 _logger.warning("device %d stays lost. %s", device.number, error)
 
-    def _replace(self, device: KnownDevice) -> None:
-        self._require_empty_disk(device)
+    def _replace(self, device: KnownDevice, *, is_confirmed: bool) -> None:
+        self._require_empty_disk(device, is_confirmed=is_confirmed)
         node_id = self._directory.read_identity().node_id
         identity = DeviceIdentity(node_id, device.replaced().device_id, device.number)
         with suppress(FileExistsError):  # Another process was faster.
             create_identity(self._disk, device.path, identity)
+        remove_confirmation(self._disk, device.path)
         if self._is_mounted(device):
             self._restore(device)
 
@@ -219,14 +238,20 @@ class DeviceRecovery:
         )
         _logger.warning("an empty disk has replaced device %d (%s)", device.number, device.path)
 
-    def _require_empty_disk(self, device: KnownDevice) -> None:
+    def _require_empty_disk(self, device: KnownDevice, *, is_confirmed: bool) -> None:
         number, path = device.number, device.path
         if not device.accepts_blobs:
             raise InvalidRequest(
                 f"Device {number} is {device.use}, so it needs no new disk. Run `rucket admin "
                 "device forget` instead."
             )
-        if not self._is_disk_mounted_at(device):
+        adoption = self._judge(device, is_confirmed=is_confirmed)
+        if adoption is Adoption.UNCONFIRMED:
+            raise InvalidRequest(
+                f"The directory {path} may not be on a new disk, because it is mounted differently "
+                f"than before. If it is on a new disk, run `touch {path}/{CONFIRMATION_NAME}`."
+            )
+        if adoption is Adoption.UNMOUNTED:
             raise InvalidRequest(
                 f"No disk is mounted for {path}. The path is now on the mount "
                 f"'{self._mount_of(path)}', but the device was on '{device.mount or 'unknown'}'. "
@@ -240,7 +265,7 @@ class DeviceRecovery:
                 f"The disk at {path} cannot be used: {error}. Mount a working disk that the "
                 "server's user can write to."
             ) from error
-        if content:
+        if content := [name for name in content if name != CONFIRMATION_NAME]:
             raise InvalidRequest(
                 f"The directory {path} is not empty, because it contains {content[0]!r}. Mount "
                 "the device's own disk or an empty disk."

@@ -17,10 +17,12 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import os
 import posixpath
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket import removal
+from rucket.datadir.declared_mounts import location_in_file_system
 from rucket.devices.previous_node import read_owner
 from rucket.model.identifiers.slot_ids import blob_of
 from rucket.ports.index import Table
@@ -62,6 +64,7 @@ class DeviceOwnership:
         self._devices = devices
         self._member = member
         self._refused: set[int] = set()
+        self._data_location = ""
 
     async def record(self, number: int) -> None:
         """Brings the owner record of a healthy device up to date.
@@ -79,7 +82,14 @@ class DeviceOwnership:
         # An index that is being rebuilt has no buckets yet.
         landmarks = landmarks or (() if stored is None else stored.landmarks)
         now_ms = self._context.clock.wall_ms()
-        record = OwnerRecord(member.name, member.cluster, landmarks, registry, now_ms)
+        root = self._directory.root
+        # The first result stays, because the path leads elsewhere after its disk is unmounted.
+        self._data_location = self._data_location or location_in_file_system(
+            disk, os.path.realpath(root)
+        )
+        record = OwnerRecord(
+            member.name, member.cluster, landmarks, registry, now_ms, root, self._data_location
+        )
         if record != stored:
             disk.modified_ms(posixpath.join(path, IDENTITY_NAME))  # The disk must still be mounted.
             DEVICE_OWNER.write(disk, posixpath.join(path, OWNER_NAME), record)

@@ -10,6 +10,9 @@ Directories have the same key if they share a disk, directly or through another 
 A file system without a block device, such as tmpfs or NFS, counts as a disk. So does a ZFS pool, a
 loop device, and each virtual disk that a hypervisor or a RAID controller presents.
 
+A container's own layer is not a disk. It is stored on one of the host's disks, which the container
+cannot identify, so it is assumed to share the disk of another directory.
+
 Source: sysfs-rules.rst and ABI/stable/sysfs-block of Linux, proc_pid_mountinfo(5), btrfs(5).
 """
 
@@ -24,6 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
+_LAYER_TYPES: Final = ("overlay", "aufs", "fuse.fuse-overlayfs")
+_LAYER: Final = "container layer"
 _VIRTUAL_NVME_MODELS: Final = ("MSFT NVMe Accelerator", "nvme_card")
 """The controllers with which Azure and Compute Engine present separate disks as namespaces."""
 
@@ -40,7 +45,14 @@ def disk_keys(paths: Iterable[str]) -> dict[str, str]:
     file system that would contain it.
     """
     topology = DiskTopology()
-    return merge_shared({path: topology.disks_of(path) for path in paths})
+    disks = {path: topology.disks_of(path) for path in paths}
+    real = next((each for each in disks.values() if _LAYER not in each), frozenset({_LAYER}))
+    return merge_shared({path: real if _LAYER in each else each for path, each in disks.items()})
+
+
+def is_container_layer(path: str) -> bool:
+    """Returns whether a path is in a container's own file system, and not on a volume."""
+    return _LAYER in DiskTopology().disks_of(path)
 
 
 def merge_shared(disks: Mapping[str, frozenset[str]]) -> dict[str, str]:
@@ -85,6 +97,8 @@ class DiskTopology:
         kind, source = self._mount_of(path)
         if kind == "btrfs":
             return self._btrfs_disks(source) or frozenset({source})
+        if kind in _LAYER_TYPES:
+            return frozenset({_LAYER})
         if kind == "zfs":
             return frozenset({f"zfs {source.partition('/')[0]}"})
         return frozenset({f"{kind} {name}".strip()})

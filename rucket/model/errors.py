@@ -585,10 +585,14 @@ class WriteQuorumError(DeviceUnavailableError):
     Args:
         needed_count: the write quorum.
         node_count: the number of nodes that should store the blob.
+        lacks_space: whether some of those nodes are too full for the blob.
     """
 
-    def __init__(self, needed_count: int, node_count: int) -> None:
-        super().__init__(f"Fewer than {needed_count} of {node_count} nodes can accept this write")
+    def __init__(self, needed_count: int, node_count: int, *, lacks_space: bool = False) -> None:
+        cause = ", because there is not enough free space" if lacks_space else ""
+        super().__init__(
+            f"Fewer than {needed_count} of {node_count} nodes can accept this write{cause}"
+        )
 
 
 class OverloadedError(OperatingError):

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from rucket.model.names import BlobId
     from rucket.ports.disk import Buffer
+
+RESERVE_DEVICE: Final = 255
+"""Stands for the device of a re-encoded blob that may use the reserve of nearly full disks.
+
+The number is part of the blob's ID, so every node that receives a fragment knows this.
+"""
 
 
 class BlobWriter(Protocol):
@@ -195,7 +201,7 @@ class Blobs(DeviceBlobStore, Protocol):
         """See `DeviceBlobStore.create`.
 
         Prefers `device`, a result of `device_for`, and falls back to another device if that device
-        is full or fails.
+        is full or fails. A cluster also accepts `RESERVE_DEVICE`.
         """
         ...
 

@@ -9,7 +9,9 @@ be determined.
 from __future__ import annotations
 
 import asyncio
+import os
 import posixpath
+import shutil
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -52,6 +54,7 @@ class LeaveResult:
         added_count: the number of applied commands that were not known to be committed.
         journal: the path to which the Raft log is moved.
         has_only_share: whether some referenced blobs exist only on other nodes.
+        last_term: the term of the last entry in the Raft log.
     """
 
     members: tuple[str, ...]
@@ -59,6 +62,7 @@ class LeaveResult:
     added_count: int
     journal: str
     has_only_share: bool
+    last_term: int = 0
 
 
 def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
@@ -103,7 +107,9 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
         last = max(last_committed, journal.sequence_number_at(end))
         members = sorted(name.partition("/")[0] for name in journal.members_at(journal.last_index))
         destination = f"{directory.raft_log}-left-{random.token_bytes(4).hex()}"
-        result = LeaveResult(tuple(members), last, last - last_committed, destination, is_partial)
+        result = LeaveResult(
+            tuple(members), last, last - last_committed, destination, is_partial, journal.last_term
+        )
         if not is_confirmed:
             return result
         commands.catch_up(journal, end)
@@ -136,11 +142,14 @@ def _load_raft_log(storage: Wal, path: str) -> RaftLog:
     return raft_log
 
 
-def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
+def keep_only_blobs(data_dir: Path, *, is_confirmed: bool, accepts_standalone: bool = False) -> str:
     """Prepares a surviving node to join a cluster that was recovered from another node.
 
     Everything except the node's blobs is moved aside. After a crash, calling this again completes
     the operation.
+
+    Args:
+        accepts_standalone: whether the node may already have left its cluster.
 
     Returns:
         The directory to which the metadata is moved.
@@ -151,7 +160,7 @@ def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
     disk, random = OsDisk(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
     with offline(data_dir):
-        if not segment_names(disk, directory.raft_log):
+        if not (accepts_standalone or segment_names(disk, directory.raft_log)):
             raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
         destination = posixpath.join(
             directory.root, f"{ARCHIVE_PREFIX}{random.token_bytes(4).hex()}"
@@ -159,16 +168,48 @@ def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
         if not is_confirmed:
             return destination
         disk.make_directory(destination)
-        index = posixpath.dirname(directory.index)
-        for path in (index, directory.checkpoints, directory.incoming_snapshot, directory.log):
+        for path in _metadata_paths(directory):
             with suppress(FileNotFoundError):
                 disk.rename(path, posixpath.join(destination, posixpath.basename(path)))
         create_empty_log(disk, directory.log, 1, 1, random)
         forget_cluster(disk, directory.raft_log)
         # Move the Raft log last, because its presence shows that the operation is incomplete.
-        disk.rename(
-            directory.raft_log, posixpath.join(destination, posixpath.basename(directory.raft_log))
-        )
+        with suppress(FileNotFoundError):
+            name = posixpath.basename(directory.raft_log)
+            disk.rename(directory.raft_log, posixpath.join(destination, name))
         disk.sync_directory(destination)
         disk.sync_directory(directory.root)
     return destination
+
+
+def restore_archive(data_dir: Path, archive: Path) -> None:
+    """Undoes `keep_only_blobs`, because the node that was recovered has been lost too.
+
+    The node's present metadata is archived. After a crash, calling this again completes the
+    operation.
+
+    Raises:
+        ConfigurationError: the data directory is in use.
+    """
+    disk, directory = OsDisk(), DataDirectory(str(data_dir), OsDisk())
+    unused = posixpath.join(
+        directory.root, f"{ARCHIVE_PREFIX}{SystemRandom().token_bytes(4).hex()}"
+    )
+    with offline(data_dir):
+        disk.make_directory(unused)
+        for path in (directory.raft_log, *_metadata_paths(directory)):
+            with suppress(FileNotFoundError):
+                disk.rename(path, posixpath.join(unused, posixpath.basename(path)))
+        forget_cluster(disk, directory.raft_log)
+        # The archive stays whole, and the node has no Raft log until everything else is in place.
+        for path in (*_metadata_paths(directory), directory.raft_log):
+            if (source := archive / posixpath.basename(path)).exists():
+                shutil.copytree(source, f"{unused}/copy")
+                os.sync()
+                disk.rename(f"{unused}/copy", path)
+        disk.sync_directory(directory.root)
+
+
+def _metadata_paths(directory: DataDirectory) -> tuple[str, ...]:
+    index = posixpath.dirname(directory.index)
+    return index, directory.checkpoints, directory.incoming_snapshot, directory.log

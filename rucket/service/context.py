@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from rucket.ports.issuers import Issuer
     from rucket.ports.jobs import Jobs
     from rucket.ports.log import LogReader
+    from rucket.ports.machine import Machine
     from rucket.ports.monitoring import Monitoring
     from rucket.ports.random import Random
     from rucket.ports.regions import PeerRegion
@@ -245,6 +246,7 @@ class GatewayContext(ServiceContext):
             objects. The call is blocking.
         has_declared_state: Returns True once the node's readiness no longer depends on the
             declarations being applied.
+        machine: The disks of the whole machine, if this node belongs to one machine with parity.
     """
 
     open_log: Callable[[], LogReader] | None = None
@@ -256,3 +258,4 @@ class GatewayContext(ServiceContext):
     fragments_from_bytes: int = 0
     has_free_space: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)
+    machine: Machine | None = None

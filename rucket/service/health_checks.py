@@ -175,9 +175,11 @@ class HealthChecks:
         context = self._context
         assert context.cluster is not None, "only the nodes of clusters are checked"
         await context.tasks.sleep(max(0.0, self._next_survey_s - context.clock.monotonic_s()))
-        name = (await context.cluster.view()).node
+        names = {(await context.cluster.view()).node}
+        if context.machine is not None:  # The nodes of a machine stop together.
+            names.update(each.node for each in context.machine.view().members)
         started_s = context.clock.monotonic_s()
-        verdict = await check_nodes(context, [name], Check.STOP)
+        verdict = await check_nodes(context, names, Check.STOP)
         if verdict.checked_blobs:
             ended_s = context.clock.monotonic_s()
             self._next_survey_s = ended_s + (ended_s - started_s) * _PAUSE_FACTOR

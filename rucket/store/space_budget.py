@@ -5,6 +5,7 @@ clients need. Each purpose therefore leaves a different amount free::
 
     purpose       leaves free
     BACKGROUND    2 reserves and 15% of the disk
+    LAYOUT        2 reserves and 5% of the disk
     REPAIR        2 reserves and 5% of the disk, or 1 GiB if that is less
     DATA          2 reserves
     METADATA      1 reserve
@@ -42,11 +43,13 @@ class Purpose(enum.Enum):
     FREEING = 0.25, 0.0, 0
     """Checkpoints, which allow the log to be trimmed."""
     METADATA = 1.0, 0.0, 0
-    """Commands that store data."""
+    """Commands that store data, and the copy that replaces a blob on a nearly full machine."""
     DATA = 2.0, 0.0, 0
     """The blobs of clients and peers, and files that only make Rucket faster."""
     REPAIR = 2.0, 0.05, 1 << 30
     """Work that restores the redundancy of data that is still readable."""
+    LAYOUT = 2.0, 0.05, math.inf
+    """The result of a machine's conversion or growth."""
     BACKGROUND = 2.0, 0.15, math.inf
     """Refetching, re-encoding, and the log that is kept for an absent consumer."""
 

@@ -31,6 +31,7 @@ def status(common: CommonOptions) -> None:
     """Show the state, load and disk usage of all nodes, and the lag of other regions."""
     overview = common.connect().request("GET", "overview")
     exit_if_json(overview, common.output)
+    disks = overview.get("disks", ())
     lags = [f"{each['name']} {each['lag_s']:.0f} s" for each in overview["regions"]]
     print_fields(
         {
@@ -38,7 +39,7 @@ def status(common: CommonOptions) -> None:
             "state": overview["state"],
             "problems": str(sum(each["is_confirmed"] for each in overview["problems"])),
             "lag": ", ".join(lags),
-            "usable": _describe_usable(overview.get("usable")),
+            "usable": _describe_usable(overview.get("usable"), is_one_machine=bool(disks)),
             "unencrypted": _describe_unencrypted(overview["nodes"]),
             **tolerance_fields(overview.get("tolerance")),
         }
@@ -53,8 +54,34 @@ def status(common: CommonOptions) -> None:
         "CAPACITY GiB": _number("capacity_bytes", 1 / _GIB),
         "REASON": "reason",
     }
-    typer.echo()
-    print_table(overview["nodes"], columns)
+    nodes = overview["nodes"]
+    if disks:
+        typer.echo()
+        _print_disks(disks)
+        # The nodes of a machine are of interest only if no disk explains their state.
+        explained = {each["node"] for each in disks if each["state"] in ("failed", "full")}
+        own = {each["node"] for each in disks}
+        nodes = [
+            each
+            for each in nodes
+            if each["name"] not in own
+            or (each["state"] != "healthy" and each["name"] not in explained)
+        ]
+    if nodes:
+        typer.echo()
+        print_table(nodes, columns)
+
+
+def _print_disks(disks: list[dict[str, Any]]) -> None:
+    columns: dict[str, Column] = {
+        "DISK": "path",
+        "STATE": "state",
+        "NODE": "node",
+        "USED GiB": _number("used_bytes", 1 / _GIB),
+        "FREE GiB": _number("free_bytes", 1 / _GIB),
+        "REASON": "reason",
+    }
+    print_table(disks, columns)
 
 
 def _describe_unencrypted(nodes: list[dict[str, Any]]) -> str:
@@ -62,12 +89,13 @@ def _describe_unencrypted(nodes: list[dict[str, Any]]) -> str:
     return f"bulk data is permitted by {', '.join(names)}" if names else ""
 
 
-def _describe_usable(usable: dict[str, Any] | None) -> str:
+def _describe_usable(usable: dict[str, Any] | None, *, is_one_machine: bool) -> str:
     if usable is None:
         return ""
+    limit = "a disk" if is_one_machine else usable["limiting_node"]
     return (
         f"{usable['total_bytes'] / _GIB:.1f} GiB of large objects, with "
-        f"{usable['free_bytes'] / _GIB:.1f} GiB free until {usable['limiting_node']} is full"
+        f"{usable['free_bytes'] / _GIB:.1f} GiB free until {limit} is full"
     )
 
 

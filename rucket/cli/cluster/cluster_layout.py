@@ -62,6 +62,9 @@ def layout(
         typer.echo()
         print_table(plan["nodes"], columns)
     typer.echo(f"\n{_describe_data(plan, is_change=is_change)}")
+    if stored := plan.get("stored"):
+        layouts = (f"{format_bytes(size_bytes)} as {name}" for name, size_bytes in stored.items())
+        typer.echo(f"Stored now: {', '.join(layouts)}.")
     for warning in plan["warnings"]:
         typer.echo(f"Warning: {warning}")
     typer.echo(f"Next step: {plan['next_step']}")

@@ -33,6 +33,10 @@ NO_FREE_DISK: Final = Hold(
 LOW_SPACE: Final = Hold(
     HoldReason.LOW_SPACE, "the remaining disk space of this node is kept for clients"
 )
+AWAITS_ENCODING: Final = Hold(
+    HoldReason.REPAIR_UNFINISHED,
+    "the large objects of the converted server are erasure-coded instead of being replicated",
+)
 REPLACEMENT_FAILED: Final = Hold(
     HoldReason.FAILING, "a damaged blob could not be replaced with data from the other nodes"
 )

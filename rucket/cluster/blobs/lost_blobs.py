@@ -57,6 +57,10 @@ class LostBlobs:
         self._unreported: dict[BlobId, int] = {}
         self._reviewed_s = float("-inf")
 
+    def __len__(self) -> int:
+        """Returns the number of blobs that are known to be lost."""
+        return len(self._known)
+
     def add(self, census: Census) -> None:
         """Records a blob as lost. The next call to `review` logs the objects that use the blob."""
         if census.blob_id in self._known:

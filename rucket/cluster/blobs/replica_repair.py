@@ -76,7 +76,7 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.rows import applied_number, referenced_among
-from rucket.store.blobs.blob_ids import coding_of
+from rucket.store.blobs.blob_ids import BlobKind, coding_of
 from rucket.store.blobs.passes import PassRunner
 
 if TYPE_CHECKING:
@@ -153,6 +153,8 @@ class RepairPorts:
         on_replaced: Takes the damaged copy of a blob out of use, once its replacement is durable.
         on_unrecoverable: Receives each blob that the reachable nodes may be unable to supply.
         available_bytes: Returns how much the space budget allows repair to write.
+        is_converting: Returns whether the single copies of a converted server await re-encoding.
+            Their replicas would need more space than their fragments.
     """
 
     local: ReplicaStore
@@ -167,6 +169,7 @@ class RepairPorts:
     on_replaced: Callable[[BlobId], None] = lambda _: None
     on_unrecoverable: Callable[[BlobId], None] = lambda _: None
     available_bytes: Callable[[], float] = lambda: math.inf
+    is_converting: Callable[[], bool] = lambda: False
 
 
 @dataclass(slots=True)
@@ -194,6 +197,7 @@ class ReplicaRepairer:
         self.repaired_bytes = 0
         self._ports = ports
         self._is_queue_shared = False
+        self._complete_map: ClusterMap | None = None
         self._holds: tuple[Hold, ...] = ()
         self._pass_holds: dict[Hold, None] = {}
         self._position: int | None = None
@@ -257,6 +261,11 @@ class ReplicaRepairer:
     def is_repairing(self) -> bool:
         """Whether any blob is known to be missing."""
         return bool(self._missing)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether a count has shown that this node has every blob that it should. Thread-safe."""
+        return self._complete_map is self._ports.members.map
 
     @property
     def is_urgent(self) -> bool:
@@ -381,6 +390,8 @@ class ReplicaRepairer:
         is_counted = is_counted and (bool(self._missing) or not self._has_new_losses())
         is_counted = is_counted and not self._awaits_earlier_writes()
         placement = self._comparison.map.fingerprint if is_counted else None
+        lacks_data = bool(self._missing or self._lost or self._device_state[0])
+        self._complete_map = self._comparison.map if is_counted and not lacks_data else None
         self._ports.observer.is_missing(len(self._missing), size_bytes, placement)
         self._ports.observer.has_gaps(None if placement is None else self._gaps(placement))
         self._reported_s = self._ports.clock.monotonic_s()
@@ -644,7 +655,7 @@ class ReplicaRepairer:
         """
         if self._has_device_returned():
             return
-        missing_count = len(self._missing)
+        missing_count, is_converting = len(self._missing), self._ports.is_converting()
         if missing_count > BLOBS_PER_CENSUS:
             yield from self._survey()
         now_s = self._ports.clock.monotonic_s()
@@ -655,6 +666,8 @@ class ReplicaRepairer:
         }
         if len(self._untried) < missing_count:
             self._pass_holds[blob_holds.NO_FREE_DISK] = None
+        if is_converting:
+            self._postpone_files()
         while self._untried:
             yield from self._fetch_untried()
             if self._needs_new_pass():
@@ -665,6 +678,17 @@ class ReplicaRepairer:
             self._compared_s = min(
                 self._compared_s, self._ports.clock.monotonic_s() - COMPARISON_INTERVAL_S + RETRY_S
             )
+
+    def _postpone_files(self) -> None:
+        """Leaves blobs in separate files to re-encoding, and drops those that it replaced."""
+        files = [each for each in self._untried if each[0] == BlobKind.FILE]
+        referenced = set(referenced_among(self._ports.index, files))
+        for blob_id in files:
+            del self._untried[blob_id]
+            if blob_id not in referenced:
+                del self._missing[blob_id]
+        if referenced:
+            self._pass_holds[blob_holds.AWAITS_ENCODING] = None
 
     def _survey(self) -> Iterator[int]:
         """Finds out the redundancy and the size of the blobs that are new in the list."""

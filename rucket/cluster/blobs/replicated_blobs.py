@@ -46,7 +46,7 @@ from rucket.model.messages.replica_messages import (
     CRC,
     encode_batch,
 )
-from rucket.ports.blobs import Blobs, BlobWriter
+from rucket.ports.blobs import RESERVE_DEVICE, Blobs, BlobWriter
 from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id, new_file_blob_id
 
 if TYPE_CHECKING:
@@ -157,6 +157,8 @@ class ReplicatedBlobs(Blobs):
     def create(
         self, storage_class: str, size_bytes_expected: int | None, device: int | None = None
     ) -> BlobWriter:
+        if device == RESERVE_DEVICE and size_bytes_expected is not None:
+            return self._create_in_reserve(size_bytes_expected)
         level = self._redundancy.level_of(storage_class)
         is_large = (size_bytes_expected or 0) >= self._redundancy.fragments_from_bytes
         if size_bytes_expected is not None and is_large:
@@ -173,6 +175,20 @@ class ReplicatedBlobs(Blobs):
             local = _SkippedReplica(blob_id)
             return _ReplicatedWriter(self, local, size_bytes_expected, level, is_local=False)
         return _ReplicatedWriter(self, local, size_bytes_expected, level, is_local=True)
+
+    def _create_in_reserve(self, size_bytes: int) -> BlobWriter:
+        """Creates a writer that needs every holder, including those that are full for clients."""
+        members, wanted = self._members, self._redundancy.fragments
+        profile = wanted and members.map.profile_for(wanted)
+        if profile is None:
+            raise self.quorum_error(DurabilityLevel.DURABLE)
+        slot_count = members.map.slot_count_for(profile)
+        blob_id = new_coded_blob_id(RESERVE_DEVICE, *profile, self._random, slot_count)
+        kind = FragmentWriters if slot_count == 1 else SlotWriters
+        writers = kind(
+            blob_id, size_bytes, coder_for(profile), self._local, self._threads, self._budget
+        )
+        return writers.start(members, slots_of(members.map, blob_id), profile.fragment_count)
 
     def _can_bypass_local(self, size_bytes: int, level: DurabilityLevel) -> bool:
         """Returns whether this whole node is full, and the other nodes alone can form a quorum.
@@ -399,9 +415,12 @@ class ReplicatedBlobs(Blobs):
         if len(reachable) < self._needed_count(level):
             raise self.quorum_error(level)
 
-    def quorum_error(self, level: DurabilityLevel) -> WriteQuorumError:
+    def quorum_error(self, level: DurabilityLevel, size_bytes: int | None = 0) -> WriteQuorumError:
         """Returns the error to raise when too few nodes have stored a write."""
-        return WriteQuorumError(self._needed_count(level) + 1, self._replica_count)
+        peers = (peer for peer in self._members.peers if not peer.is_unreachable)
+        lacks_space = any(peer.space_bytes <= (size_bytes or 0) for peer in peers)
+        needed_count = self._needed_count(level) + 1
+        return WriteQuorumError(needed_count, self._replica_count, lacks_space=lacks_space)
 
     def quorum_for(
         self,
@@ -569,7 +588,7 @@ class _ReplicatedWriter(BlobWriter):
         self._send(bytes(data))  # Copy, because the caller may reuse the buffer.
         self._local.write(data)
         if self._quorum is not None and self._quorum.is_impossible:
-            raise self._blobs.quorum_error(self._level)
+            raise self._blobs.quorum_error(self._level, self._size_bytes)
 
     def _start_uploads(self, blob_id: BlobId) -> WriteQuorum:
         if self._quorum is None:

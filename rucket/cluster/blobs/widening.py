@@ -7,7 +7,7 @@ while.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.capacity import is_wider
 from rucket.cluster.erasure import Profile
@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.replicas import DiskUsage
 
+MACHINE_DELAY_S: Final = 5.0
+"""A machine has only one layout to rewrite its blobs to, so a longer wait would save no work."""
+
 
 class WideningPolicy:
     """Implements the `Widening` protocol of `rucket.jobs.redundancy.reencoding`.
@@ -33,6 +36,8 @@ class WideningPolicy:
             reachable and the placement must not change.
         local_usage: returns the used and total space of this node. This call blocks.
         hold_space: adds the space for the next checkpoint to a node's budget. This call blocks.
+        has_all_disks: on one machine, returns whether all disks work. A full disk is then no
+            obstacle, because `MachineRewrites` finds the space for each copy.
     """
 
     def __init__(
@@ -43,7 +48,9 @@ class WideningPolicy:
         delay_s: float,
         local_usage: Callable[[], DiskUsage],
         hold_space: Callable[[SpaceBudget], SpaceBudget] = lambda budget: budget,
+        has_all_disks: Callable[[], bool] | None = None,
     ) -> None:
+        self._has_all_disks = has_all_disks
         self._members = members
         self._redundancy = redundancy
         self._clock = clock
@@ -60,13 +67,20 @@ class WideningPolicy:
         if self._map is not members.map:
             self._map, self._stable_since_s = members.map, now_s
             self._wanted = self._wanted_profile()
-        # While nodes are down or full, large blobs may be written as replicas.
-        is_degraded = any(each.is_unreachable or not each.space_bytes for each in members.peers)
-        if members.map != members.full_map or is_degraded or members.has_unwritable_disks:
+        if members.map != members.full_map or self._is_degraded():
             self._stable_since_s = now_s
             return None
         is_due = members.is_rebalancing_enabled and now_s - self._stable_since_s >= self._delay_s
         return self._stable_since_s if is_due and self._wanted is not None else None
+
+    def _is_degraded(self) -> bool:
+        """Returns whether large blobs may be written as replicas or with fewer fragments."""
+        members = self._members
+        if any(each.is_unreachable for each in members.peers):
+            return True
+        if self._has_all_disks is not None:
+            return not self._has_all_disks()
+        return members.has_unwritable_disks or not all(each.space_bytes for each in members.peers)
 
     def _wanted_profile(self) -> Profile | None:
         fragments = self._redundancy.fragments
@@ -83,6 +97,8 @@ class WideningPolicy:
 
     def has_capacity(self, *, is_at_risk: bool) -> bool:
         """See `Widening.has_capacity`."""
+        if self._has_all_disks is not None:
+            return True
         nodes = [SpaceBudget.of_usage(*self._local_usage()), *peer_budgets(self._members)]
         nodes = [None if each is None else self._hold_space(each) for each in nodes]
         if is_at_risk:

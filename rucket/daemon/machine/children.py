@@ -11,13 +11,15 @@ from rucket.daemon.handshake import READY, REFUSED, ExitCode, exit_code_of
 from rucket.daemon.machine.addresses import bind_shared
 from rucket.daemon.machine.metrics import MachineMetrics
 from rucket.daemon.machine.node_settings import forget_replaced_devices, node_settings
+from rucket.daemon.machine_board import Service
+from rucket.daemon.port_sharing import SILENT_S, is_outdone
 from rucket.daemon.process import ForkedProcess
 from rucket.daemon.process_control import name_process
 from rucket.daemon.process_slot import EARLY_EXIT_S, describe_exit
 from rucket.daemon.server import run_server
 from rucket.daemon.shutdown import KILL_WAIT_S
 from rucket.daemon.siblings import SIBLINGS, stop_listening
-from rucket.datadir.machine_disks import RECORD_NAME
+from rucket.datadir.machine_records import RECORD_NAME
 from rucket.disk.os_disk import require_marker
 from rucket.model.errors import OperatingError
 from rucket.observe.log import set_process_name, set_process_scope
@@ -30,8 +32,9 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.machine.addresses import NodeAddresses
     from rucket.daemon.machine.node_settings import NodePlan
+    from rucket.daemon.machine_board import MachineBoard
     from rucket.daemon.siblings import DrainBarrier
-    from rucket.datadir.machine_disks import Store
+    from rucket.datadir.machine_records import Store
     from rucket.model.encoding.bind_address import BindAddress
 
 _RESTART_DELAY_S_MAX: Final = 15.0
@@ -111,12 +114,17 @@ class Node(Child):
     """
 
     def __init__(
-        self, name: str, gateways: Mapping[str, tuple[int, BindAddress]], barrier: DrainBarrier
+        self,
+        name: str,
+        gateways: Mapping[str, tuple[int, BindAddress]],
+        barrier: DrainBarrier,
+        board: MachineBoard,
     ) -> None:
         super().__init__(name)
         self.plan: NodePlan | None = None
         self._gateways = gateways
         self._barrier = barrier
+        self._board = board
         self._listeners: dict[str, tuple[int, socket.socket]] = {}
 
     def start(
@@ -130,7 +138,7 @@ class Node(Child):
 
         def main(notify_ready: Callable[[], None]) -> ExitCode:
             set_process_scope(self.name)
-            SIBLINGS.prepare(self._listeners, self._barrier)
+            SIBLINGS.prepare(self.name, self._listeners, self._barrier, self._board)
             for device in plan.devices:
                 require_marker(device.parent / RECORD_NAME)
             forget_replaced_devices(store, plan)
@@ -139,6 +147,7 @@ class Node(Child):
             return run_server(own, notify_ready)
 
         self.plan = plan
+        self._board.forget_node(self.name)
         for name, (position, address) in self._gateways.items():
             self._listeners[name] = position, bind_shared(address)
         self.fork(main, now, [each.fileno() for _, each in self._listeners.values()])
@@ -153,7 +162,21 @@ class Node(Child):
         super().record_exit(now, code)
         self._close_listeners()
 
+    def withdraw_frozen_gateways(self, now: float) -> None:
+        """Takes each silent gateway off the port while another node answers.
+
+        The gateway listens again as soon as it finishes a check.
+        """
+        for name, (_, listener) in self._listeners.items():
+            own = self._board.readiness[self.name, name].read()
+            is_frozen = own.is_listening and now - own.checked_s > SILENT_S
+            if is_frozen and is_outdone(
+                Service.NOTHING, self._board.rivals_of((self.name, name)), now
+            ):
+                stop_listening(listener)
+
     def _close_listeners(self) -> None:
+        self._board.forget_node(self.name)
         while self._listeners:
             _, (position, listener) = self._listeners.popitem()
             self._barrier.set_serving(position, is_serving=False)

@@ -11,7 +11,6 @@ from pydantic import PrivateAttr
 from typing_extensions import override
 
 from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates the annotation
-from rucket.cluster.machine_layout import layout_for
 from rucket.cluster.placement import FragmentsPer
 from rucket.config.cluster import ClusterSettings
 from rucket.config.storage import DeviceSettings
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.blobs.replicated_blobs import Redundancy
     from rucket.config.settings import Settings
-    from rucket.datadir.machine_disks import Store
+    from rucket.datadir.machine_records import DiskRecord, Store
     from rucket.model.encoding.bind_address import BindAddress
 
 
@@ -44,7 +43,7 @@ class MachineCluster(ClusterSettings):
         cls, configured: ClusterSettings, store: Store, name: str, peers: Mapping[str, BindAddress]
     ) -> MachineCluster:
         """Returns the settings of a node. Configured values take precedence over the layout."""
-        plan = layout_for(len(store.disks))
+        plan = store.layout
         given = {key: getattr(configured, key) for key in configured.model_fields_set}
         identity = {
             "node_id": name,
@@ -74,30 +73,51 @@ class NodePlan:
     Attributes:
         devices: the blob directory on each of the node's disks that is present.
         absent: the name of the blob directory on each of its other disks.
+        old: the directories that may hold blobs of the node's previous devices.
+        device_changes: see `Rebuilding.device_changes`. 0 for all nodes but the first.
     """
 
     name: str
     data_dir: Path
     devices: tuple[Path, ...]
     absent: tuple[str, ...]
+    old: tuple[Path, ...] = ()
+    device_changes: int = 0
 
 
-def plan_node(store: Store, name: str, paths: Mapping[int, Path]) -> NodePlan | None:
-    """Returns the plan for a node, or None if the disk with its metadata is not in `paths`."""
-    numbers = layout_for(len(store.disks)).nodes[name]
+def plan_node(
+    store: Store,
+    name: str,
+    paths: Mapping[int, Path],
+    sources: Mapping[Path, DiskRecord] | None = None,
+    device_changes: int = 0,
+) -> NodePlan | None:
+    """Returns the plan for a node, or None if the disk with its metadata is not in `paths`.
+
+    Args:
+        sources: the old disks from which the nodes should read.
+    """
+    numbers, sources = store.layout.nodes[name], sources or {}
     if numbers[0] not in paths:
         return None
+    old = [it.store.device(it.number, path) for path, it in sources.items() if it.number in numbers]
+    if store.is_converting and numbers[0] == 0:
+        # The devices of the single server belong to the first node, on whichever disk they are.
+        roots = [*sources, *(paths.values() if store.disks[0].first_generation > 1 else ())]
+        old += [each for root in roots for each in (root, root / "blobs")]
     return NodePlan(
         name,
         store.data_dir(numbers[0], paths[numbers[0]]),
         tuple(store.device(each, paths[each]) for each in numbers if each in paths),
         tuple(store.device(each, Path()).name for each in numbers if each not in paths),
+        tuple(sorted(set(old))),
+        0 if numbers[0] else device_changes,
     )
 
 
 def worker_count(settings: Settings, store: Store, name: str) -> int:
     """Returns a node's share of the gateway processes. Every node needs at least one."""
-    names = list(layout_for(len(store.disks)).nodes)
+    names = list(store.layout.nodes)
     return max(1, len(range(names.index(name), settings.server.workers, len(names))))
 
 
@@ -113,7 +133,13 @@ def node_settings(
     Raises:
         OperatingError: the node cannot start with these disks.
     """
-    storage = {"data_dir": plan.data_dir, "devices": _devices(plan)}
+    devices = _devices(plan)
+    old = tuple(
+        path
+        for path in plan.old
+        if os.path.lexists(path / IDENTITY_NAME) and all(each.path != path for each in devices)
+    )
+    storage = {"data_dir": plan.data_dir, "devices": devices, "old_devices": old}
     workers = worker_count(settings, store, plan.name)
     return settings.model_copy(
         update={
@@ -139,8 +165,8 @@ def _devices(plan: NodePlan) -> tuple[DeviceSettings, ...]:
     lost = [path for path in known if path.name in plan.absent]
     if plan.absent and not known:
         raise DataDirectoryError(
-            f"{plan.name} has a new disk for its metadata, but its second disk is missing. Mount "
-            "or replace that disk too"
+            f"{plan.name} has a new disk for its metadata, but another of its disks is missing. "
+            "Mount or replace that disk too"
         )
     unconverted = [
         path
@@ -165,7 +191,7 @@ def forget_replaced_devices(store: Store, plan: NodePlan) -> None:
     """
     directory = DataDirectory(str(plan.data_dir), OsDisk())
     current = {*plan.absent, *(path.name for path in plan.devices)}
-    replaced = [each.path for each in store.disks if each.generation > 1]
+    replaced = [each.path for each in store.disks if each.first_generation > 1]
     for device in read_registry(directory.disk, directory.devices):
         path = Path(device.path)
         if _is_machine_device(path):

@@ -5,18 +5,18 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket.cluster.machine_layout import layout_for
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.node_settings import node_settings, plan_node
+from rucket.daemon.machine.rebuilding import Rebuilding
 from rucket.datadir.access import is_in_use
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_disks import (
-    DATA_NAME,
     DiskSurvey,
     find_store,
     format_paths,
     inspect_disk,
 )
+from rucket.datadir.machine_records import DATA_NAME
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
@@ -43,8 +43,8 @@ def with_running_node(settings: Settings) -> Settings:
     if (store := find_store(states)) is not None:
         disks = DiskSet(store, assumes_separate_disks=settings.storage.assume_separate_disks)
         disks.update(states)
-        for name in layout_for(len(store.disks)).nodes:
-            plan = plan_node(store, name, disks.working)
+        for name in store.layout.nodes:
+            plan = plan_node(store, name, disks.working, Rebuilding(disks).sources)
             if plan is None or not is_in_use(plan.data_dir):
                 continue
             directory = DataDirectory(str(plan.data_dir), OsDisk())

@@ -6,12 +6,13 @@ import os
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from rucket.cluster.machine_layout import layout_for
 from rucket.daemon.clock_watch import start_guard, trusted_time_file
 from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
 from rucket.daemon.machine.disk_set import DiskSet
+from rucket.daemon.machine.growth import begin_growth, find_growth
 from rucket.daemon.machine.node_settings import node_settings, plan_node
+from rucket.daemon.machine.recovery import is_recovered
 from rucket.daemon.machine.supervisor import MachineSupervisor
 from rucket.daemon.preflight import check_addresses
 from rucket.daemon.process import prepare_children
@@ -24,14 +25,13 @@ from rucket.daemon.version import VERSION
 from rucket.datadir.access import is_in_use
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.machine_disks import (
-    DiskRecord,
     DiskSurvey,
     find_store,
     format_paths,
-    write_record,
 )
+from rucket.datadir.machine_records import DiskRecord, write_record
 from rucket.disk.os_disk import OsDisk
-from rucket.model.errors import ConfigurationError, DataDirectoryError
+from rucket.model.errors import DataDirectoryError, OperatingError
 from rucket.net.cluster.member_identity import MemberIdentity
 from rucket.observe.log import configure_logging, get_logger
 from rucket.runtime.guarded_clock import GUARDED_CLOCK
@@ -43,7 +43,8 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.daemon.handshake import ExitCode
-    from rucket.datadir.machine_disks import DiskState, Store
+    from rucket.datadir.machine_disks import DiskState
+    from rucket.datadir.machine_records import Store
 
 _log = get_logger(__name__)
 
@@ -73,9 +74,12 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
                     write_record(path, DiskRecord(number, store))
                 states = survey.poll()
             disks = _open_disks(settings, store, states)
+            if not _is_running(disks.store, disks.working):
+                disks = _add_disks(settings, disks, survey)
+            store = disks.store
             _start_clock(disks)
             stack.enter_context(reserve_shared(settings.server.bind_address))
-            layout = layout_for(len(store.disks))
+            layout = store.layout
             addresses = reserve_addresses(settings, layout.nodes, stack)
             console = [CONSOLE_MODULE] if settings.console.enabled else []
             # The processes then share the tables that OpenSSL builds on its first use.
@@ -97,8 +101,13 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
         return MachineSupervisor(settings, clock, survey, disks, addresses, announce).run()
 
 
-def check_machine_start(settings: Settings) -> bool:
+def check_machine_start(
+    settings: Settings, preview: Callable[[str], None] = lambda _: None
+) -> bool:
     """Runs the startup checks without writing anything, and returns whether a server is running.
+
+    Args:
+        preview: receives the plan of a conversion or a growth.
 
     Raises:
         OperatingError: the machine cannot start.
@@ -106,31 +115,76 @@ def check_machine_start(settings: Settings) -> bool:
     states = DiskSurvey(settings.machine.disks, SystemClock()).poll_at_startup()
     store = find_store(states)
     if store is None:
-        store, paths = plan_store(settings, states), dict(enumerate(settings.machine.disks))
+        store = plan_store(settings, states, preview)
+        paths = dict(enumerate(settings.machine.disks))
     else:
         disks = _open_disks(settings, store, states)
-        disks.report_changes()
+        if not _preview_growth(settings, disks, preview):
+            disks.report_changes()
         paths = disks.working
     return _check_nodes(settings, store, paths)
 
 
+def _preview_growth(settings: Settings, disks: DiskSet, preview: Callable[[str], None]) -> bool:
+    is_confirmed = settings.machine.grow_to > len(disks.store.disks)
+    try:
+        growth = find_growth(settings, disks)
+    except OperatingError as error:
+        if is_confirmed:
+            raise
+        preview(f"The empty directories cannot be added: {error}.")
+        return False
+    if growth is not None:
+        step = "The next start adds the disks."
+        if not is_confirmed:
+            step = f"To confirm, set machine.grow_to to {len(growth.after.disks)}, and restart."
+        preview(f"{growth.describe()}\n{step}")
+    return growth is not None
+
+
 def _open_disks(settings: Settings, store: Store, states: Mapping[Path, DiskState]) -> DiskSet:
-    if len(states) > len(store.disks):
-        raise ConfigurationError(
-            f"the store on {format_paths(states)} was created with {len(store.disks)} disks, and "
-            f"cannot use {len(states)}. Remove the new paths. To add capacity, grow the machine "
-            "into a cluster, as described in docs/guides/one-machine.md"
-        )
-    disks = DiskSet(store, assumes_separate_disks=settings.storage.assume_separate_disks)
+    is_separate = settings.storage.assume_separate_disks
+    disks = DiskSet(store, assumes_separate_disks=is_separate)
     disks.update(states)
-    if not disks.allows_quorum:
+    if not disks.has_all_disks and is_recovered(disks):
+        disks = DiskSet(store, assumes_separate_disks=is_separate, is_recovering=True)
+        disks.update(states)
+    usable = {*disks.working, *(disks.replacements.values() if disks.is_recovering else ())}
+    if not disks.allows_quorum and len(usable) < len(store.disks):
         disks.report_changes()
         raise DataDirectoryError(
             f"only {len(disks.working)} of the store's {len(store.disks)} disks are usable, and "
             "they hold too few copies of the metadata. Mount the other disks, and list all disks "
-            "of the store"
+            "of the store. If those disks are lost for good, run `rucket machine recover`"
         )
     return disks
+
+
+def _add_disks(settings: Settings, disks: DiskSet, survey: DiskSurvey) -> DiskSet:
+    """Adopts the disks that need no majority: those of a growth, and those of a recovery."""
+    if settings.machine.grow_to > len(disks.store.disks):
+        try:
+            if (growth := find_growth(settings, disks)) is not None:
+                _check_nodes(settings, disks.store, disks.working)
+                begin_growth(growth, disks)
+        except (OperatingError, OSError) as error:
+            _log.error("cannot add the new disks", reason=str(error))
+        states = survey.poll_at_startup()
+        disks = _open_disks(settings, find_store(states) or disks.store, states)
+    known = disks.store.disks
+    added = [
+        path
+        for path, number in disks.replacements.items()
+        if disks.is_recovering or not known[number].generation
+    ]
+    if not (added or disks.is_recovering):
+        return disks
+    disks.save_records()  # An interrupted growth may have reached only some of the old disks.
+    disks.adopt(added)
+    disks.save_records()
+    opened = DiskSet(disks.store, assumes_separate_disks=disks.assumes_separate_disks)
+    opened.update(survey.poll_at_startup())
+    return opened
 
 
 def _start_clock(disks: DiskSet) -> None:
@@ -140,10 +194,15 @@ def _start_clock(disks: DiskSet) -> None:
     start_guard(GUARDED_CLOCK, *map(trusted_time_file, directories))
 
 
+def _is_running(store: Store, paths: Mapping[int, Path]) -> bool:
+    firsts = (numbers[0] for numbers in store.layout.nodes.values())
+    return any(is_in_use(store.data_dir(each, paths[each])) for each in firsts if each in paths)
+
+
 def _check_nodes(settings: Settings, store: Store, paths: Mapping[int, Path]) -> bool:
-    names = layout_for(len(store.disks)).nodes
+    names = store.layout.nodes
     plans = [plan for name in names if (plan := plan_node(store, name, paths))]
-    is_running = any(is_in_use(plan.data_dir) for plan in plans)
+    is_running = _is_running(store, paths)
     if not is_running:
         check_addresses(settings)
     with ExitStack() as stack:

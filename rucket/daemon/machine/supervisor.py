@@ -3,7 +3,7 @@
 ::
 
     a node's first disk fails ───────────> the node is killed, and clients reach the other nodes
-    its second disk fails, or a disk
+    another disk fails, or a disk
     returns, moves or is replaced ───────> the node is restarted
     a node exits ────────────────────────> it is restarted after a delay
     too many nodes fail during startup ──> all stop, and the error is raised
@@ -21,10 +21,12 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.machine_layout import layout_for
 from rucket.daemon.handshake import ExitCode
 from rucket.daemon.machine.children import Child, Node, serve_machine_metrics
+from rucket.daemon.machine.disk_view import DiskViews
 from rucket.daemon.machine.node_settings import plan_node, worker_count
+from rucket.daemon.machine.rebuilding import Rebuilding
+from rucket.daemon.machine_board import MachineBoard
 from rucket.daemon.process_slot import exited_cleanly
 from rucket.daemon.shutdown import DUPLICATE_SIGNAL_S, KILL_WAIT_S
 from rucket.daemon.siblings import DrainBarrier
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.machine.addresses import NodeAddresses
     from rucket.daemon.machine.disk_set import DiskSet
+    from rucket.daemon.machine.node_settings import NodePlan
     from rucket.datadir.machine_disks import DiskSurvey
     from rucket.ports.clock import Clock
 
@@ -70,10 +73,11 @@ class MachineSupervisor:
         self._disks = disks
         self._addresses = addresses
         self._announce: Callable[[], None] | None = announce
-        self._layout = layout_for(len(disks.store.disks))
+        self._layout = disks.store.layout
+        self._rebuilding, self._views = Rebuilding(disks), DiskViews(disks)
         self._barrier = DrainBarrier(settings.server.workers + 2 * len(self._layout.nodes))
         positions = count()
-        self._nodes: list[Node] = []
+        places = {}
         for name in self._layout.nodes:
             gateways = {
                 f"gateway-{number}": (next(positions), settings.server.bind_address)
@@ -81,7 +85,9 @@ class MachineSupervisor:
             }
             if settings.console.enabled:
                 gateways["console"] = next(positions), settings.console_address
-            self._nodes.append(Node(name, gateways, self._barrier))
+            places[name] = gateways
+        self._board = MachineBoard(places, [(it, name) for it in places for name in places[it]])
+        self._nodes = [Node(*each, self._barrier, self._board) for each in places.items()]
         self._metrics = [Child("metrics")] if settings.metrics.enabled else []
         self._children = [*self._nodes, *self._metrics]
         self._stop_timeout_s = settings.server.shutdown_timeout_s + KILL_WAIT_S
@@ -125,13 +131,11 @@ class MachineSupervisor:
         """Checks the disks, and starts and stops the processes accordingly."""
         if self._clock.monotonic_s() >= self._poll_at:
             self._poll_at = self._clock.monotonic_s() + POLL_INTERVAL_S
-            self._disks.update(self._survey.poll(_POLL_WAIT_S))
-            if self._announce is None:  # Only a store with a quorum can fill a new disk.
-                self._disks.adopt_replacements()
-            self._disks.report_changes()
+            self._check_disks()
         now, store = self._clock.monotonic_s(), self._disks.store
         for node in self._nodes:
-            plan = plan_node(store, node.name, self._usable_disks(node))
+            plan = self._plan(node)
+            node.withdraw_frozen_gateways(now)
             if plan is None or (node.plan is not None and node.plan.data_dir != plan.data_dir):
                 node.kill(now)
             elif plan != node.plan:
@@ -154,10 +158,25 @@ class MachineSupervisor:
             self._announce()
             self._announce = None
 
+    def _check_disks(self) -> None:
+        self._disks.update(self._survey.poll(_POLL_WAIT_S))
+        progress = {
+            node.name: self._board.progress[node.name].read()
+            for node in self._nodes
+            if node.process and node.kill_at is None and node.plan == self._plan(node)
+        }
+        self._rebuilding.advance(self._clock.monotonic_s(), progress)
+        self._disks.report_changes()
+        self._board.view.write(self._views.view(needs_progress=self._rebuilding.needs_progress))
+
+    def _plan(self, node: Node) -> NodePlan | None:
+        store, paths, rebuilding = self._disks.store, self._usable_disks(node), self._rebuilding
+        return plan_node(store, node.name, paths, rebuilding.sources, rebuilding.device_changes)
+
     def _usable_disks(self, node: Node) -> dict[int, Path]:
         """Returns the working disks, and the hanging disks that `node` should keep.
 
-        A node avoids a hanging second disk by itself. If more nodes hang than the machine can
+        A node avoids its other hanging disks itself. If more nodes hang than the machine can
         spare, the cause is probably common to all disks, and killing the nodes would not help.
         """
         working, hanging = self._disks.working, self._disks.hanging

@@ -116,6 +116,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader, OffloadingReader
+    from rucket.ports.machine import Machine
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.index.row_versions import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
@@ -362,7 +363,9 @@ class GatewayParts(Generic[ContextT]):
     cluster: ClusterParts | None
 
 
-def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts[GatewayContext]:
+def build_gateway(
+    settings: Settings, row_versions: RowVersions, machine: Machine | None = None
+) -> GatewayParts[GatewayContext]:
     """Builds a gateway process. The node must already have prepared the data directory."""
     sync = settings.storage.sync
     parts = _build_client(
@@ -381,6 +384,7 @@ def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, shared.clock), members),
         is_device_full=is_full,
+        machine=machine,
         fragments=settings.cluster.redundancy.fragments,
         fragments_from_bytes=settings.cluster.redundancy.fragments_from_bytes,
         has_free_space=partial(

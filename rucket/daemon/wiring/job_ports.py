@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader
+    from rucket.ports.machine import Machine
     from rucket.service.context import ServiceContext
 
 
@@ -53,6 +54,7 @@ class JobPorts:
         commits: the direct connection to the node process.
         cluster: None on a standalone server.
         guarded_clock: the clock for expirations, if it differs from the clock of `context`.
+        machine: None unless the node belongs to one machine with parity.
     """
 
     context: ServiceContext
@@ -63,6 +65,11 @@ class JobPorts:
     cluster: ClusterPorts | None = None
     observers: JobObservers = field(default_factory=JobObservers)
     guarded_clock: Clock | None = None
+    machine: Machine | None = None
+
+    def is_converting(self) -> bool:
+        """Returns whether the large objects of a converted server may still have a single copy."""
+        return self.machine is not None and self.machine.view().is_converting
 
     def for_expirations(self) -> JobPorts:
         """Returns the ports for a job that must not follow an unconfirmed jump of the clock."""

@@ -23,11 +23,12 @@ from rucket.daemon.wiring.storage_jobs import (
     build_garbage_job,
     build_lifecycle_job,
     build_master_key_watch,
+    build_old_device_copies,
     build_rotation,
     build_scrubber,
 )
 from rucket.datadir.run_files import missed_deletions_file
-from rucket.devices.node_devices import DeviceWatch
+from rucket.devices.node_devices import DeviceWatch, find_drained
 from rucket.jobs.delivery.access_logs import AccessLogDelivery
 from rucket.jobs.delivery.event_delivery import STREAM as EVENTS
 from rucket.jobs.delivery.event_delivery import EventDelivery, end_event_stream_job, event_follower
@@ -50,6 +51,7 @@ from rucket.store.log_cursors import LogCursors
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
 
+    from rucket.cluster.blobs.rewrite_space import MachineRewrites
     from rucket.cluster.members import Members
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
@@ -57,6 +59,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.regions import StreamParts
     from rucket.daemon.wiring.replicas import ReplicaParts
     from rucket.jobs.pacing.governor import Governor
+    from rucket.jobs.redundancy.reencoding import ReencodeJob
     from rucket.jobs.runner import Job
     from rucket.jobs.scrubbing.scrubber import IndexRepairer
     from rucket.jobs.stream_backlog import BacklogWatch
@@ -64,6 +67,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Task, Tasks
     from rucket.service.context import ServiceContext
     from rucket.service.geo.recovery.old_state import OldStateGuard
+    from rucket.store.blobs.old_device_copy import OldDeviceCopy
 
 NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
 
@@ -122,14 +126,16 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
             governor,
             on_replaced=ports.devices.quarantine.retire_replaced,
             on_unrecoverable=context.singleton(SuspectQueue).add,
+            is_converting=ports.is_converting,
         )
+    copies = build_old_device_copies(ports, freshness)
 
     references = ReferenceAudit(context, ports.is_scanner) if settings.database.is_enabled else None
     expiring = ports.for_expirations()
     jobs = [
         build_garbage_job(settings, ports),
         orphans_job(context, references),
-        *build_compactions(settings, ports, throttle, governor),
+        *build_compactions(settings, ports, throttle, governor, copies),
         *(
             []  # The database has its own checkpoints.
             if settings.database.is_enabled
@@ -169,10 +175,10 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     monitors += [] if references is None else [("reference-audit", references.run)]
     monitors += [("audit-backlog", each.watch) for each in audits]
     if cluster is not None and repair is not None:
-        jobs += _cluster_jobs(
-            settings, ports, cluster.members, repair, throttle, governor, freshness
-        )
+        reencoding = _build_reencoding(settings, ports, cluster.members, repair, throttle, governor)
+        jobs += _cluster_jobs(ports, cluster.members, repair, reencoding, freshness)
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
+        monitors += _machine_monitors(settings, ports, cluster.members, repair, reencoding, copies)
     has_history = context.index.read(records_changes)
     if streams or has_history:
         from rucket.jobs.regions.history import history_job
@@ -191,45 +197,94 @@ def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer)
     return NodeJobs(jobs, monitors, streams, freshness)
 
 
-def _cluster_jobs(
+def _build_reencoding(
     settings: Settings,
     ports: JobPorts,
     members: Members,
     repair: ReplicaParts,
     throttle: Throttle,
     governor: Governor,
-    freshness: IndexFreshness,
-) -> list[Job]:
-    """Builds the jobs that only the nodes of a cluster run."""
-    from rucket.cluster.blobs.widening import WideningPolicy
+) -> ReencodeJob:
+    from rucket.cluster.blobs.rewrite_space import ClusterRewrites
+    from rucket.cluster.blobs.widening import MACHINE_DELAY_S, WideningPolicy
     from rucket.cluster.stripe_layout import StripeLayoutCheck
-    from rucket.daemon.wiring.replicas import build_missing_replica_counter
-    from rucket.jobs.reclaiming.missed_deletions import MissedDeletions
     from rucket.jobs.redundancy.reencoding import ReencodeJob
 
-    cluster, context, resources = settings.cluster, ports.context, ports.resources
-    local, rate = ports.devices.blobs, cluster.repair_max_bytes_per_s
-    layout_check = StripeLayoutCheck(local, members)
+    cluster, resources = settings.cluster, ports.resources
+    usage, machine = _local_usage(resources), _machine_rewrites(settings, ports, members)
     widening = WideningPolicy(
         members,
         cluster.redundancy,
-        context.clock,
-        cluster.out_after_s,
-        _local_usage(resources),
+        ports.context.clock,
+        cluster.out_after_s if machine is None else min(cluster.out_after_s, MACHINE_DELAY_S),
+        usage,
         partial(hold_checkpoint_space, settings, resources),
+        None if machine is None else machine.has_all_disks,
     )
+    awaits_disks = bool if machine is None else machine.awaits_disks
+    return ReencodeJob(
+        ports.context,
+        StripeLayoutCheck(ports.devices.blobs, members, awaits_disks),
+        repair.metrics,
+        cluster.repair_max_bytes_per_s,
+        throttle,
+        widening=widening,
+        governor=governor,
+        space=machine or ClusterRewrites(members, cluster.redundancy.fragments, usage),
+    )
+
+
+def _machine_rewrites(
+    settings: Settings, ports: JobPorts, members: Members
+) -> MachineRewrites | None:
+    """Returns the rules for the rewrites of one machine, or None for any other cluster."""
+    from rucket.cluster.blobs.rewrite_space import ClusterRewrites, MachineRewrites
+
+    if ports.machine is None:
+        return None
+    preferred = settings.cluster.redundancy.fragments
+    cluster = ClusterRewrites(members, preferred, _local_usage(ports.resources))
+    return MachineRewrites(members, preferred, ports.machine, cluster)
+
+
+def _machine_monitors(
+    settings: Settings,
+    ports: JobPorts,
+    members: Members,
+    repair: ReplicaParts,
+    reencoding: ReencodeJob,
+    copies: Sequence[OldDeviceCopy],
+) -> list[NamedMonitor]:
+    from rucket.daemon.membership.machine_progress import LocalWork, report_progress
+
+    rewrites = _machine_rewrites(settings, ports, members)
+    if ports.machine is None or rewrites is None:
+        return []
+    work = LocalWork(
+        lambda: repair.repairer.is_complete and rewrites.has_all_disks(),
+        lambda: all(each.is_complete for each in copies),
+        lambda: reencoding.has_widened or settings.cluster.redundancy.fragments is None,
+        partial(find_drained, ports.devices, ports.resources.directory),
+    )
+    return [("machine-progress", partial(report_progress, ports.context, ports.machine, work))]
+
+
+def _cluster_jobs(
+    ports: JobPorts,
+    members: Members,
+    repair: ReplicaParts,
+    reencoding: ReencodeJob,
+    freshness: IndexFreshness,
+) -> list[Job]:
+    """Builds the jobs that only the nodes of a cluster run."""
+    from rucket.daemon.wiring.replicas import build_missing_replica_counter
+    from rucket.jobs.reclaiming.missed_deletions import MissedDeletions
+
+    context, resources, local = ports.context, ports.resources, ports.devices.blobs
     return [
         *repair.jobs,
         build_missing_replica_counter(local, members, context.tasks, repair.metrics, resources),
-        ReencodeJob(
-            context,
-            layout_check,
-            repair.metrics,
-            rate,
-            throttle,
-            widening=widening,
-            governor=governor,
-        ).job(),
+        reencoding.job(),
         MissedDeletions(
             context,
             resources.open_log_outline(),

@@ -289,11 +289,15 @@ class ReplicaParts:
 
 
 def _repair_space_bytes(settings: Settings, resources: JobResources, local: NodeBlobs) -> float:
-    """Without a usable device, there is no limit, so that the write reports the cause."""
+    """Without a usable device, there is no limit, so that the write reports the cause.
+
+    The blobs of a lost device belong on its replacement, so they get less of the other devices.
+    """
+    purpose = Purpose.BACKGROUND if local.lost_devices() else Purpose.REPAIR
     budgets = [
         hold_checkpoint_space(settings, resources, each) for each in local.budgets().values()
     ]
-    return max((each.available_bytes(Purpose.REPAIR) for each in budgets), default=math.inf)
+    return max((each.available_bytes(purpose) for each in budgets), default=math.inf)
 
 
 def build_replica_repair(
@@ -309,6 +313,7 @@ def build_replica_repair(
     *,
     on_replaced: Callable[[BlobId], None] = lambda _: None,
     on_unrecoverable: Callable[[BlobId], None] = lambda _: None,
+    is_converting: Callable[[], bool] = lambda: False,
 ) -> ReplicaParts:
     """Builds the jobs that repair missing replicas and remove surplus replicas.
 
@@ -333,6 +338,7 @@ def build_replica_repair(
         on_replaced=on_replaced,
         on_unrecoverable=on_unrecoverable,
         available_bytes=partial(_repair_space_bytes, settings, resources, local),
+        is_converting=is_converting,
     )
     repairer = ReplicaRepairer(ports)
     scanned = open_node_devices(

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.gc_watermark import cluster_watermark
+from rucket.cluster.members import slots_of
+from rucket.cluster.slots import slot_name
 from rucket.daemon.wiring.build import build_watermark_reader
 from rucket.datadir.key_registry import KeyRegistry
 from rucket.devices.node_devices import (
@@ -27,6 +29,7 @@ from rucket.jobs.scrubbing.blob_scrubbing import HeldBlobs
 from rucket.jobs.scrubbing.scrub_findings import FindingKind
 from rucket.jobs.scrubbing.scrubber import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.feature_versions import SUMMARIES_VERSION
+from rucket.model.identifiers.slot_ids import blob_of
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.observe.metrics.device_metrics import DrainMetrics, PackedMetrics
 from rucket.observe.metrics.job_metrics import (
@@ -38,8 +41,10 @@ from rucket.observe.metrics.job_metrics import (
 from rucket.observe.metrics.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
 from rucket.service.suspect_blobs import SuspectQueue
+from rucket.state.rows import referenced_among
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
+from rucket.store.blobs.old_device_copy import OldDeviceCopy
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 
@@ -199,10 +204,33 @@ def build_master_key_watch(ports: JobPorts, guard: OldStateGuard) -> MasterKeyWa
     return MasterKeyWatch(ports.context, guard, registry, MasterKeyMetrics())
 
 
+def build_old_device_copies(ports: JobPorts, is_current: Callable[[], bool]) -> list[OldDeviceCopy]:
+    """Builds the work that copies this node's blobs from each of its old devices."""
+    if ports.cluster is None or not ports.devices.old:
+        return []
+    index, members = ports.resources.open_index(), ports.cluster.members
+
+    def select(file_ids: Sequence[BlobId]) -> list[BlobId]:
+        referenced = set(referenced_among(index, map(blob_of, file_ids)))
+        # A node that has just returned is still marked out, but will get its blobs back.
+        return [
+            each
+            for each in file_ids
+            if blob_of(each) in referenced
+            and slot_name(members.local_name, each) in slots_of(members.full_map, blob_of(each))
+        ]
+
+    return [OldDeviceCopy(it, ports.devices.blobs, select, is_current) for it in ports.devices.old]
+
+
 def build_compactions(
-    settings: Settings, ports: JobPorts, throttle: Throttle, governor: Governor | None = None
+    settings: Settings,
+    ports: JobPorts,
+    throttle: Throttle,
+    governor: Governor | None = None,
+    copies: Sequence[OldDeviceCopy] = (),
 ) -> list[Job]:
-    """Builds the jobs that free space: compaction and, if any device is draining, the drain job."""
+    """Builds the jobs that free space: compaction and, if there is work for it, the drain job."""
     devices, index = ports.devices, ports.resources.open_index()
     metrics = PackedMetrics()
     clock, index_lock = ports.context.clock, ports.resources.threads.lock()
@@ -245,15 +273,19 @@ def build_compactions(
         if len(compactors) > 1:
             tasks = ports.resources.create_tasks(len(compactors))
         jobs = [ParallelCompaction(tasks, clock, compactors, throttle).job()]
-    if devices.draining:
-        jobs.append(_build_drain(settings, ports, throttle, governor))
+    if devices.draining or copies:
+        jobs.append(_build_drain(settings, ports, throttle, governor, copies))
     return jobs
 
 
 def _build_drain(
-    settings: Settings, ports: JobPorts, throttle: Throttle, governor: Governor | None
+    settings: Settings,
+    ports: JobPorts,
+    throttle: Throttle,
+    governor: Governor | None,
+    copies: Sequence[OldDeviceCopy],
 ) -> Job:
-    """Builds the job that drains devices."""
+    """Builds the job that drains devices and copies old devices."""
     index, metrics = ports.resources.open_index(), DrainMetrics()
     drains = [
         DeviceDrainer(
@@ -262,13 +294,14 @@ def _build_drain(
             ports.resources.directory,
             partial(referenced_blobs, index),
             metrics.for_device(device.number),
+            ports.is_converting,
         )
         for device in ports.devices.draining
     ]
     bytes_per_s_max = settings.storage.drain.max_bytes_per_s
     return PacedCompaction(
         ports.context.tasks,
-        drains,
+        [*drains, *copies],
         bytes_per_s_max,
         throttle=throttle,
         clock=ports.context.clock,

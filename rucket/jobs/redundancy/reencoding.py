@@ -2,7 +2,8 @@
 
 The job handles blobs that have too many fragments for the number of nodes ("too wide"). Once the
 cluster is stable, it also handles blobs that would benefit from more fragments ("too narrow"). It
-scans all rows and does the following for each affected extent:
+scans all rows once to check that the result fits on the disks. A second scan then does the
+following for each affected extent:
 
 1. Write a copy of the extent, as if it were a new object.
 2. Wait until the copy is as redundant as the original.
@@ -18,13 +19,14 @@ blobs.
 from __future__ import annotations
 
 import logging
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from rucket.jobs.pacing.throttle import Pacer
 from rucket.jobs.reclaiming.compaction import referenced_blobs
+from rucket.jobs.redundancy.uncollected import UncollectedBlobs
 from rucket.jobs.runner import Job, paced
 from rucket.model.errors import (
     CorruptionError,
@@ -32,6 +34,7 @@ from rucket.model.errors import (
     OperatingError,
     UnknownFormatError,
 )
+from rucket.model.identifiers.slot_ids import layout_of
 from rucket.model.jobs.holds import Hold, HoldReason
 from rucket.model.names import BlobId
 from rucket.model.records import Conflict, Content, Extent, ObjectMetadata
@@ -48,10 +51,11 @@ from rucket.state.outcomes import Committed
 from rucket.state.rows import UPLOAD, key_of_upload_row, parts_range, reference_count
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from rucket.jobs.pacing.governor import Governor
     from rucket.jobs.pacing.throttle import Throttle
+    from rucket.model.identifiers.slot_ids import StripeLayout
     from rucket.observe.metrics.repair_metrics import RepairMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -75,6 +79,9 @@ _COPIES_MAX: Final = 10_000
 _BLOBS_PER_STEP: Final = 1000
 _LOW_SPACE: Final = Hold(
     HoldReason.LOW_SPACE, "the remaining disk space of some nodes is kept for clients"
+)
+_AWAITS_GARBAGE: Final = Hold(
+    HoldReason.LOW_SPACE, "the garbage job has not removed the blobs that were already re-encoded"
 )
 
 T = TypeVar("T")
@@ -140,13 +147,43 @@ class Widening(Protocol):
         ...
 
 
+class RewriteSpace(Protocol):
+    """Decides whether the disks have space for a rewrite. Only `shortage` blocks."""
+
+    def shortage(self, sizes: Mapping[StripeLayout | None, float], step_bytes: int) -> str:
+        """Describes the space that a whole rewrite lacks. Returns an empty string if it fits.
+
+        Args:
+            sizes: The size of the data to rewrite, by its current layout. None means replicas.
+            step_bytes: The size of the smallest extent.
+        """
+        ...
+
+    def window_bytes(self) -> float:
+        """Returns how much data may be copied before the originals have been collected."""
+        ...
+
+    def fits(self, size_bytes: int) -> bool:
+        """Returns whether there is space for the copy of one extent."""
+        ...
+
+    def device_for(self, size_bytes: int) -> int | None:
+        """Returns the device to pass to `Blobs.create` for the copy of an extent."""
+        ...
+
+
 class _Candidate(NamedTuple):
-    """An extent that needs re-encoding, and the row that references it."""
+    """An extent that needs re-encoding, and the row that references it.
+
+    Attributes:
+        user_count: How many references share the extent's blob. It is 1 unless a plan needs it.
+    """
 
     table: Table
     row_key: bytes
     extent: Extent
     storage_class: str
+    user_count: int = 1
 
 
 class ReencodeJob:
@@ -156,6 +193,10 @@ class ReencodeJob:
         bytes_per_s_max: The rate limit for copying. If it is 0, `governor` sets the pace.
         throttle: The I/O budget shared with other jobs.
         widening: Decides when blobs are re-encoded with more fragments. None disables this.
+        space: Plans each rewrite. None means that only `widening` checks the free space.
+
+    Attributes:
+        has_widened: Whether the last scan for narrow blobs has found none that can be rewritten.
     """
 
     def __init__(
@@ -168,7 +209,13 @@ class ReencodeJob:
         *,
         widening: Widening | None = None,
         governor: Governor | None = None,
+        space: RewriteSpace | None = None,
     ) -> None:
+        self.has_widened = False
+        self._space = space
+        self._uncollected = None if space is None else UncollectedBlobs(context, space.window_bytes)
+        self._planned: defaultdict[StripeLayout | None, float] | None = None
+        self._smallest_bytes = 0
         self._widening = widening
         self._widening_period: object | None = None
         self._is_widening = False
@@ -199,13 +246,17 @@ class ReencodeJob:
             corruption_retry_s=RETRY_S,
             idle_pause_s=_CHANGE_POLL_INTERVAL_S,
             stand_by=self.reset,
+            run_now=self._scan_soon,
             holds=lambda: () if self._failure is None else (self._failure,),
         )
+
+    def _scan_soon(self) -> None:
+        self._next_s, self._pause_s = float("-inf"), SCAN_INTERVAL_S_MIN
 
     def reset(self) -> None:
         """Discards the scan state while another node is the leader."""
         self._candidates, self._nodes, self._widening_period = None, None, None
-        self._failure = None
+        self._failure, self.has_widened = None, False
         self._report_remaining(0)
 
     async def step(self) -> float:
@@ -220,12 +271,12 @@ class ReencodeJob:
         """
         if self._nodes != self._layout_check.nodes:
             self._nodes, self._candidates = self._layout_check.nodes, None
-            self._next_s, self._pause_s = float("-inf"), SCAN_INTERVAL_S_MIN
+            self._scan_soon()
         period = None if self._widening is None else self._widening.stable_period()
         if period != self._widening_period:
             self._widening_period, self._is_widening = period, period is not None
-            self._next_s, self._pause_s = float("-inf"), SCAN_INTERVAL_S_MIN
-            self._candidates = None
+            self._scan_soon()
+            self._candidates, self.has_widened = None, False
         if self._candidates is None:
             if self._context.clock.monotonic_s() < self._next_s:
                 return _CHANGE_POLL_INTERVAL_S
@@ -235,16 +286,20 @@ class ReencodeJob:
         try:
             concurrency = 1 if self._governor is None else self._governor.concurrency
             found = await self._take(self._candidates, concurrency)
+            if self._planned is not None and (found or await self._start_if_it_fits()):
+                return self._count(found, started_s)
         except OperatingError:
             self._has_skipped = True  # The error has ended the scan early.
+            self._planned = None
             raise
         if not found:
             self._candidates = None
             self._failure = self._failure if self._has_scan_failed else None
+            self.has_widened |= self._is_widening and not (self._has_skipped or self._has_changed)
             # Rows can move behind a scan, so widening continues until a scan finds nothing.
             self._is_widening = self._is_widening and (self._has_skipped or self._has_changed)
             if self._has_changed:  # More work may have appeared during the scan.
-                self._next_s = float("-inf")
+                self._scan_soon()
             return 0.0
         # Pausing for as long as the step took limits the job to a 50% duty cycle.
         candidates = [each for each in found if each is not None]
@@ -255,7 +310,7 @@ class ReencodeJob:
         # Rows that share an extent take turns, so that they also share its copy.
         by_extent: dict[Extent, list[_Candidate]] = {}
         for candidate in candidates:
-            if await self._may_rewrite(candidate):
+            if await self._may_rewrite(candidate) and await self._has_room(candidate, by_extent):
                 by_extent.setdefault(candidate.extent, []).append(candidate)
             else:
                 had_skipped = True
@@ -264,6 +319,45 @@ class ReencodeJob:
         )
         self._has_skipped = had_skipped
         return 0.0
+
+    def _count(self, found: list[_Candidate | None], started_s: float) -> float:
+        """Adds the findings of the first scan to the plan, and returns the pause after the step."""
+        for each in filter(None, found):
+            assert self._planned is not None, "only the first scan is counted"
+            size_bytes = each.extent.size_bytes
+            self._planned[layout_of(each.extent.blob_id)] += size_bytes / each.user_count
+            self._smallest_bytes = min(self._smallest_bytes or size_bytes, size_bytes)
+        return self._context.clock.monotonic_s() - started_s
+
+    async def _start_if_it_fits(self) -> bool:
+        """Ends the first scan. Returns whether the second scan has started."""
+        sizes, self._planned = self._planned, None
+        if not sizes or self._space is None:
+            return False
+        run = self._context.tasks.run_blocking
+        if shortage := await run(self._space.shortage, sizes, self._smallest_bytes):
+            detail = f"the re-encoded objects would not fit: {shortage}"
+            self._failure = Hold(HoldReason.LOW_SPACE, detail)
+            self._has_scan_failed = self._has_skipped = True
+            return False
+        self._candidates = self._find_candidates()
+        return True
+
+    async def _has_room(self, candidate: _Candidate, batch: Mapping[Extent, object]) -> bool:
+        """Waits until a copy fits beside the copies of `batch`. Returns False if it does not."""
+        extent = candidate.extent
+        if self._space is None or self._uncollected is None:
+            return True
+        if extent in batch or extent in self._copies:
+            return True
+        size_bytes = extent.size_bytes + sum(each.size_bytes for each in batch)
+        if not await self._uncollected.await_window(size_bytes):
+            self._failure, self._has_scan_failed = _AWAITS_GARBAGE, True
+            return False
+        if not await self._uncollected.await_space(partial(self._space.fits, size_bytes)):
+            self._failure, self._has_scan_failed = _LOW_SPACE, True
+            return False
+        return True
 
     async def _reencode_all(self, candidates: list[_Candidate]) -> None:
         for candidate in candidates:
@@ -323,6 +417,8 @@ class ReencodeJob:
                 count,
             )
         if count or self._is_widening:
+            self._planned = None if self._space is None else defaultdict(float)
+            self._smallest_bytes = 0
             self._candidates = self._find_candidates()
         else:
             self._failure = None
@@ -371,12 +467,18 @@ class ReencodeJob:
                         continue
                     affected = dict.fromkeys(filter(self._needs_rewrite, extents_of(row)))
                     row_class = storage_class or _class_of(row)
-                    found += [_Candidate(table, key, each, row_class) for each in affected]
+                    found += [
+                        _Candidate(table, key, each, row_class, self._user_count(snapshot, each))
+                        for each in affected
+                    ]
                     if len(found) >= _CANDIDATES_MAX:
                         position = key + b"\0"
                         break
             yield from found
             yield None
+
+    def _user_count(self, snapshot: Snapshot, extent: Extent) -> int:
+        return 1 if self._planned is None else max(1, reference_count(snapshot, extent.blob_id))
 
     def _is_still_referenced(self, candidate: _Candidate) -> bool:
         """Returns whether the row still references the extent that the scan found."""
@@ -428,8 +530,10 @@ class ReencodeJob:
         """Copies an extent and waits until the copy is redundant enough to replace the original."""
         context = self._context
         self._pacer.start()
+        extent = candidate.extent
+        device = None if self._space is None else self._space.device_for(extent.size_bytes)
         moved = await copy_extent(
-            context, candidate.extent, candidate.storage_class, self._pacer.pause_s
+            context, extent, candidate.storage_class, self._pacer.pause_s, device
         )
         try:
             self._require_improvement(candidate.extent, moved)
@@ -478,6 +582,8 @@ class ReencodeJob:
         """
         is_needed = await self._context.index.look_up(reference_count, candidate.extent.blob_id) > 0
         if not is_needed:
+            if self._uncollected is not None:
+                self._uncollected.add(candidate.extent)
             self._copies.pop(candidate.extent, None)
             self._report_remaining(max(0, self._remaining_count - 1))
             return

@@ -310,6 +310,11 @@ class Connection(asyncio.BufferedProtocol):
         self._proxies = proxies if result.is_from_proxy else ()
         self._pending += result.consumed
 
+    @property
+    def has_transport(self) -> bool:
+        """Whether the connection has completed its handshake."""
+        return hasattr(self, "_transport")
+
     def stop(self) -> None:
         """Closes the connection after the current request, or immediately if it is idle."""
         self._keeps_alive = False

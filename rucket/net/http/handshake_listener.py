@@ -49,6 +49,7 @@ class HandshakeListener:
 
     Attributes:
         context: the TLS context for new handshakes, or None for plain HTTP.
+        acceptor: accepts the connections.
     """
 
     def __init__(
@@ -69,14 +70,14 @@ class HandshakeListener:
         self._handshakes: dict[Connection, asyncio.Task[None]] = {}
         self._is_closed = False
         has_refused = None if early_refusal is None else early_refusal.has_refused
-        self._acceptor = Acceptor(listener, self._on_accept, _ACCEPT_BATCH_SIZE, has_refused)
+        self.acceptor = Acceptor(listener, self._on_accept, _ACCEPT_BATCH_SIZE, has_refused)
 
     def close(self) -> None:
         """Stops accepting and cancels the handshakes in progress. Closing twice is harmless."""
         if self._is_closed:
             return
         self._is_closed = True
-        self._acceptor.close()
+        self.acceptor.close()
         for connection, task in self._handshakes.items():
             task.cancel()
             self._owner.closed(connection)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.net.http.connection import Connection
@@ -74,6 +75,7 @@ class HttpServer:
         self._connections: dict[Connection, None] = {}
         self._over_limit: dict[Connection, None] = {}
         self._listener: HandshakeListener | None = None
+        self._socket: socket.socket
         self._timer: asyncio.TimerHandle | None = None
         self._suppressed_until_s = 0.0
         self.is_idle: Callable[[], bool] = lambda: False  # If true, timeouts may expire late.
@@ -121,6 +123,7 @@ class HttpServer:
         refusals: EarlyRefusals | None = None,
     ) -> tuple[str, int]:
         """Like `listen`, but takes ownership of a socket that is already bound."""
+        self._socket = sock
         sock.listen(_BACKLOG)
         sock.settimeout(0)
         address = sock.getsockname()
@@ -128,6 +131,31 @@ class HttpServer:
         early = EarlyRefusal(refusals, sock) if refusals is not None and is_plain else None
         self._listener = HandshakeListener(self, tls, sock, proxies, self.connection_type, early)
         return address[0], address[1]
+
+    @property
+    def is_listening(self) -> bool:
+        """Whether new clients can reach this process. Another process may have ended that."""
+        return bool(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
+
+    def withdraw(self) -> None:
+        """Leaves the port to the other processes, and closes each connection after its request.
+
+        Call this again later, to close the connections that were still in their handshakes.
+        """
+        assert self._listener is not None, "the server must have been listening"
+        if self.is_listening:
+            self._listener.acceptor.pause()
+            with suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)
+        for connection in list(self._connections):
+            if connection.has_transport:
+                connection.stop()
+
+    def rejoin(self) -> None:
+        """Listens on the port again."""
+        assert self._listener is not None, "the server must have been listening"
+        self._socket.listen(_BACKLOG)
+        self._listener.acceptor.resume()
 
     def set_tls_context(self, tls: ssl.SSLContext) -> None:
         """Uses the given TLS context for new connections."""

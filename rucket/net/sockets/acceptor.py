@@ -54,6 +54,17 @@ class Acceptor:
         self._loop.remove_reader(self._socket)
         self._socket.close()
 
+    def pause(self) -> None:
+        """Accepts the waiting connections, and then stops accepting until `resume` is called."""
+        self._accept()
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
+        self._loop.remove_reader(self._socket)
+
+    def resume(self) -> None:
+        """Accepts connections again. The socket must be listening."""
+        self._listen()
+
     def _listen(self) -> None:
         self._retry_timer = None
         self._loop.add_reader(self._socket, self._accept)

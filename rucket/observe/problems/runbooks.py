@@ -475,3 +475,31 @@ DATABASE_RUNBOOKS: Final = {
     ),
 }
 """The runbooks that replace those in `RUNBOOKS` if a database stores the metadata."""
+
+
+MACHINE_RUNBOOKS: Final = {
+    "RucketDeviceFailed": _runbook(
+        "one-machine.md#replacing-a-disk",
+        "Check `dmesg` and the disk's SMART status.",
+        "If the disk is healthy but unmounted, mount it. The server uses it again within seconds.",
+        "Otherwise, mount an empty disk at the same path. The server fills it by itself.",
+        "Keep the old disk until `rucket admin status` reports `healthy`.",
+    ),
+    "RucketDeviceFull": _runbook(
+        "one-machine.md#adding-disks",
+        *_DEVICE_NEARLY_FULL[:-1],
+        "To add capacity, add disks to the machine. Writes resume automatically.",
+    ),
+    "RucketDevicesUnprotected": _runbook(
+        "one-machine.md#replacing-a-working-disk",
+        "Mount a separate, empty disk, and let it replace this directory.",
+        "Until then, the failure of a single disk can stop the store or destroy data.",
+    ),
+    "RucketLeaderMissing": _runbook(
+        "one-machine.md#when-too-many-disks-have-failed",
+        "Run `rucket admin status` to see which disks are not in use.",
+        "Mount those disks again if you can. The server then recovers automatically.",
+        "Otherwise, erase no disk, and preview a recovery with `rucket machine recover`.",
+    ),
+}
+"""The steps that differ on one machine with parity."""

@@ -13,6 +13,7 @@ from rucket.model.identifiers.slot_ids import SLOT_COUNT_MAX
 from rucket.model.records import NodeState
 from rucket.ports.cluster import VOTING_ROLES
 from rucket.ports.jobs import JobName
+from rucket.ports.machine import DiskStatus
 from rucket.service.admin.capacity import read_cluster_map
 from rucket.service.admin.node_queries import query_nodes
 from rucket.service.admin.problems import is_fresh
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
     from rucket.cluster.erasure import Profile
     from rucket.ports.cluster import ClusterView, RepairGaps
+    from rucket.ports.machine import MachineView
     from rucket.ports.monitoring import Monitoring, NodeStatus
     from rucket.service.context import GatewayContext, ServiceContext
 
@@ -72,7 +74,20 @@ async def current_tolerance(
     if statuses is None:
         statuses = await node_statuses(context, context.monitoring)
     bounds = await tolerance_bounds(context, context.fragments, view, statuses)
-    return msgspec.structs.replace(bounds.assured, is_one_machine=context.settings.is_machine_node)
+    assured = bounds.assured
+    if context.machine is not None and _lacks_separate_disks(context.machine.view(), statuses):
+        assured = msgspec.structs.replace(assured, disks=0)
+    return msgspec.structs.replace(assured, is_one_machine=context.settings.is_machine_node)
+
+
+def _lacks_separate_disks(machine: MachineView, statuses: Mapping[str, NodeStatus | None]) -> bool:
+    """Returns whether two nodes of a machine have data on one disk, which placement cannot see.
+
+    The devices of a converted server belong to the first node until they have been drained.
+    """
+    devices = (device for each in statuses.values() if each is not None for device in each.devices)
+    is_shared = any(each.state is DiskStatus.SHARED for each in machine.disks)
+    return is_shared or any(each.state == "draining" for each in devices)
 
 
 async def tolerance_bounds(

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -12,7 +11,7 @@ from rucket.cluster.capacity import needs_reencoding
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import ClusterMap, FragmentsPer
 from rucket.cluster.tolerance import NodeCondition, Tolerance, new_layouts, tolerance
-from rucket.model.errors import CorruptionError, InvalidArgument, UnknownFormatError
+from rucket.model.errors import InvalidArgument
 from rucket.model.feature_versions import SLOTS_VERSION
 from rucket.model.identifiers.slot_ids import layout_of
 from rucket.ports.index import Table
@@ -26,8 +25,7 @@ from rucket.service.admin.capacity import (
 from rucket.service.admin.cluster_administration import cluster_of
 from rucket.service.admin.failure_tolerance import node_statuses, shares_metadata_disk
 from rucket.state.cluster_version import cluster_version
-from rucket.state.inspection.row_contents import extents_of, read_full_row
-from rucket.state.inspection.row_scan import read_rows
+from rucket.state.inspection.stored_extents import EXTENT_TABLES, read_extents
 from rucket.state.job_controls import read_job_controls
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
 
@@ -35,13 +33,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket.model.identifiers.slot_ids import StripeLayout
-    from rucket.model.records import Extent
-    from rucket.ports.index import Snapshot
     from rucket.ports.monitoring import NodeStatus
     from rucket.service.context import GatewayContext
-
-_ROWS_PER_PAGE: Final = 500
-_TABLES: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.CONFLICTS, Table.PARTS)
 
 
 class LayoutView(msgspec.Struct, frozen=True):
@@ -76,6 +69,7 @@ class LayoutPlan(msgspec.Struct, frozen=True):
         large_bytes: The size of all large objects and parts. Copies that share data count twice.
         pending_bytes: How much of that size is not stored as `after` requires.
         stored_change_bytes: How much more disk space is in use afterwards. It can be negative.
+        stored: The size of the large objects and parts by their layout, such as ``2+2``.
     """
 
     before: LayoutView
@@ -87,6 +81,7 @@ class LayoutPlan(msgspec.Struct, frozen=True):
     stored_change_bytes: int
     warnings: tuple[str, ...] = ()
     next_step: str = ""
+    stored: dict[str, int] = {}
 
 
 async def plan_layout(context: GatewayContext, unit: str = "") -> LayoutPlan:
@@ -131,12 +126,20 @@ async def plan_layout(context: GatewayContext, unit: str = "") -> LayoutPlan:
             round(size_bytes * (after_view.overhead - _overhead(layout, after)))
             for layout, size_bytes in pending.items()
         ),
+        stored=_by_name(sizes),
     )
     return msgspec.structs.replace(
         plan,
         warnings=tuple(_warnings(plan, version)),
         next_step=_next_step(context, plan, version, statuses),
     )
+
+
+def _by_name(sizes: Mapping[StripeLayout | None, int]) -> dict[str, int]:
+    named: Counter[str] = Counter()
+    for layout, size_bytes in sizes.items():
+        named[f"{layout.data_count}+{layout.parity_count}" if layout else "replicas"] += size_bytes
+    return dict(named.most_common())
 
 
 def _unit(*, is_per_disk: bool) -> str:
@@ -199,29 +202,16 @@ async def _layout_view(
 
 async def _large_bytes_by_layout(context: GatewayContext) -> Counter[StripeLayout | None]:
     sizes: Counter[StripeLayout | None] = Counter()
-    for table in _TABLES:
+    for table in EXTENT_TABLES:
         position: bytes | None = b""
         while position is not None:
-            extents, position = await context.index.query(_read_extents, table, position)
+            extents, position = await context.index.query(read_extents, table, position)
             for extent in extents:
                 layout = layout_of(extent.blob_id)
                 if layout or extent.size_bytes >= context.fragments_from_bytes:
                     sizes[layout] += extent.size_bytes
             await context.tasks.sleep(0)
     return sizes
-
-
-def _read_extents(
-    snapshot: Snapshot, table: Table, position: bytes
-) -> tuple[list[Extent], bytes | None]:
-    """Returns the extents in a page of rows, and the next position. Skips damaged rows."""
-    page = read_rows(snapshot, table, position, None, _ROWS_PER_PAGE)
-    extents: list[Extent] = []
-    for key, value in page.rows:
-        with suppress(CorruptionError, UnknownFormatError):
-            if (row := read_full_row(snapshot, table, key, value)) is not None:
-                extents += extents_of(row)
-    return extents, page.position
 
 
 def _warnings(plan: LayoutPlan, version: int) -> list[str]:
@@ -274,10 +264,14 @@ def _next_step(
     if not is_active:
         return "Give all nodes the same `cluster.copies` and `cluster.placement` settings."
     if not plan.pending_bytes:
-        return "None. All objects have this layout."
+        if all(plan.after.large_objects.endswith(name) for name in plan.stored):
+            return "None. All objects have this layout."
+        return "None. The objects with another layout keep it, because it is at least as safe."
+    delay = "It widens objects once all nodes have been up for `cluster.out_after_s`."
+    if context.machine is not None:
+        delay = "`rucket admin job list` shows whether it lacks space."
     return _obstacle(context, plan, statuses) or (
-        "Wait for the re-encoding job. It widens objects once all nodes have been up for "
-        "`cluster.out_after_s`. Run this command again to see the progress."
+        f"Wait for the re-encoding job. {delay} Run this command again to see the progress."
     )
 
 
@@ -293,10 +287,16 @@ def _obstacle(
         }
     if is_job_paused:
         return f"Run `rucket admin job resume {JobName.RE_ENCODING.value}`."
-    if down := [it.name for it in plan.nodes if it.name not in statuses]:
+    if is_rebalance_paused:
+        return "Run `rucket cluster rebalance --resume`."
+    down = [it.name for it in plan.nodes if it.name not in statuses]
+    if down and context.machine is None:
         return f"Start {', '.join(down)}."
+    if context.machine is not None:
+        failed = [it.path for it in context.machine.view().members if not it.state.is_working]
+        return f"Mount or replace {', '.join(failed)}." if failed else ""
     if names := [it.name for it in plan.nodes if it.name in degraded]:
         return (
             f"Replace the failed disks of {', '.join(names)}, or free up space on the full disks."
         )
-    return "Run `rucket cluster rebalance --resume`." if is_rebalance_paused else ""
+    return ""

@@ -14,9 +14,11 @@ import msgspec
 from rucket.cluster.tolerance import Tolerance  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.cluster import UNREACHABLE
+from rucket.ports.machine import DiskStatus, MachineDisk
 from rucket.ports.monitoring import NodeStatus, Severity
 from rucket.service.admin.capacity import UsableCapacity, usable_capacity
 from rucket.service.admin.failure_tolerance import cluster_view, current_tolerance
+from rucket.service.admin.machine_problems import with_disk_problems
 from rucket.service.admin.node_queries import monitoring_of, query_nodes
 from rucket.service.admin.problems import combine_problems, is_fresh
 from rucket.service.admin.repair_forecast import RepairForecast, forecast_repair
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.cluster import ClusterView, MemberView
     from rucket.ports.devices import DeviceView
+    from rucket.ports.machine import MachineView
     from rucket.ports.monitoring import Problem
     from rucket.service.context import GatewayContext
     from rucket.service.geo.progress.status import OtherRegionView
@@ -36,6 +39,7 @@ _NO_QUORUM: Final = "The node has no quorum and cannot serve requests."
 _NO_DATABASE: Final = "The metadata database is unavailable."
 _COUNTING: Final = "The node has started, and is checking whether it has all of its data."
 _REBUILDING: Final = "The node is rebuilding missing replicas or fragments."
+_CONVERTING: Final = "The objects of the converted server are still being moved."
 _BROKEN_STREAM_STATES: Final = frozenset({"unreachable", "refused"})
 _WORKING_DEVICE_STATES: Final = frozenset({"ok", "draining", "drained"})
 
@@ -103,6 +107,7 @@ class Overview(msgspec.Struct, frozen=True):
         usable: What the cluster can store, or None on a single server or if that is unknown.
         database_error: Why the metadata database fails this node's reads or commits, if it does.
         tolerance: What the cluster can still lose, or None on a single server or if unknown.
+        disks: The directories of one machine with parity. Empty for any other store.
     """
 
     region: str
@@ -121,6 +126,7 @@ class Overview(msgspec.Struct, frozen=True):
     usable: UsableCapacity | None = None
     database_error: str = ""
     tolerance: Tolerance | None = None
+    disks: tuple[MachineDisk, ...] = ()
 
 
 async def get_overview(context: GatewayContext) -> Overview:
@@ -135,6 +141,10 @@ async def get_overview(context: GatewayContext) -> Overview:
     names = [local_node, *sorted({*peers, *(known if is_cluster else ())} - {local_node})]
     statuses = await query_nodes(context, names, monitoring.status)
     problems = combine_problems(names, statuses)
+    disks: tuple[MachineDisk, ...] = ()
+    if context.machine is not None:
+        machine = context.machine.view()
+        problems, disks = with_disk_problems(problems, machine), _disks_of(machine, statuses)
     view = await cluster_view(context)
     members = {} if view is None else {each.name: each for each in view.members}
     has_quorum = not is_cluster or (view is not None and _has_quorum(view))
@@ -143,6 +153,7 @@ async def get_overview(context: GatewayContext) -> Overview:
     nodes = []
     for name in sorted(names):
         state, reason = _state_of(name, statuses, members.get(name), problems)
+        state, reason = _with_disks(state, reason, [each for each in disks if each.node == name])
         if name == local_node and not has_quorum:
             state, reason = State.CRITICAL, _NO_DATABASE if database_error else _NO_QUORUM
         record = known.get(name) or ClusterNode(name, "")
@@ -171,7 +182,36 @@ async def get_overview(context: GatewayContext) -> Overview:
         usable=await usable_capacity(context, statuses),
         database_error=database_error,
         tolerance=None if view is None else await current_tolerance(context, statuses),
+        disks=disks,
     )
+
+
+def _disks_of(
+    machine: MachineView, statuses: Mapping[str, NodeStatus | None]
+) -> tuple[MachineDisk, ...]:
+    """Returns the disks, including what the nodes know about an unfinished conversion."""
+    devices = (device for each in statuses.values() if each is not None for device in each.devices)
+    if not (machine.is_converting or any(each.state == "draining" for each in devices)):
+        return machine.disks
+    return tuple(
+        msgspec.structs.replace(each, state=DiskStatus.REBUILDING, reason=_CONVERTING)
+        if each.state is DiskStatus.OK
+        else each
+        for each in machine.disks
+    )
+
+
+def _with_disks(state: State, reason: str, disks: Sequence[MachineDisk]) -> tuple[State, str]:
+    """Explains the state of a machine's node by its disks, which the supervisor sees directly."""
+    for disk in disks:
+        if disk.state in (DiskStatus.FAILED, DiskStatus.FULL):
+            return (
+                State.DEGRADED if state is State.HEALTHY else state,
+                f"{disk.path}: {disk.reason}",
+            )
+    if state is State.HEALTHY and any(each.state is DiskStatus.REBUILDING for each in disks):
+        return State.DEGRADED, _REBUILDING
+    return state, reason
 
 
 def _has_quorum(view: ClusterView) -> bool:

@@ -117,10 +117,12 @@ async def copy_extent(
     extent: Extent,
     storage_class: str,
     pause_after: Callable[[int], float] = lambda _: 0.0,
+    device: int | None = None,
 ) -> Extent:
     """Copies an extent into a new, uncommitted blob.
 
     After each piece, the copy sleeps for the time that `pause_after` returns for the piece's size.
+    `device` is passed to `Blobs.create`.
 
     Raises:
         FileNotFoundError: The source blob no longer exists.
@@ -128,7 +130,7 @@ async def copy_extent(
             could not be written.
     """
     begun_hlc = applied_hlc(context)
-    copy = _ExtentCopy(context.blobs, extent, storage_class)
+    copy = _ExtentCopy(context.blobs, extent, storage_class, device)
     work: BlockingWork[int] | None = None
     try:
         while copy.blob_id is None:
@@ -161,8 +163,11 @@ class _ExtentCopy:
         blob_id: The ID of the new blob, set once the blob is durable.
     """
 
-    def __init__(self, blobs: Blobs, extent: Extent, storage_class: str) -> None:
+    def __init__(
+        self, blobs: Blobs, extent: Extent, storage_class: str, device: int | None
+    ) -> None:
         self.blob_id: BlobId | None = None
+        self._device = device
         self._blobs = blobs
         self._extent = extent
         self._storage_class = storage_class
@@ -176,7 +181,7 @@ class _ExtentCopy:
         if self._reader is None:
             self._reader = self._blobs.open(BlobId(extent.blob_id))
         if self._writer is None:
-            self._writer = self._blobs.create(self._storage_class, extent.size_bytes)
+            self._writer = self._blobs.create(self._storage_class, extent.size_bytes, self._device)
         size_bytes = min(_PIECE_SIZE_BYTES, extent.size_bytes - self._copied_bytes)
         if size_bytes:
             self._writer.write(self._reader.read(extent.offset + self._copied_bytes, size_bytes))

@@ -33,6 +33,7 @@ import msgspec
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.identifiers.slot_ids import COUNT_BITS, COUNT_MASK, SLOT_COUNT_MAX
 from rucket.model.names import ID_SIZE_BYTES, BlobId
+from rucket.ports.blobs import RESERVE_DEVICE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -132,6 +133,11 @@ def new_coded_blob_id(
     prefix = bytes([BlobKind.CODED, device_number])
     counts = bytes([(slot_count - 1) << COUNT_BITS | data_count, parity_count])
     return _with_checksum(prefix + token + counts)
+
+
+def may_use_reserve(blob_id: bytes) -> bool:
+    """Returns whether a blob's fragments may take space that clients cannot use any more."""
+    return blob_id[0] == BlobKind.CODED and blob_id[1] == RESERVE_DEVICE
 
 
 def is_packed(blob_id: bytes) -> bool:

@@ -7,7 +7,7 @@
     DATA_DIR/devices.json   {"format_version": 2, "check": …, "content": {"devices": [{"number",
                             "device_id", "path", "use", "was_drained", "is_forgotten"}, …]}}
     DEVICE/owner.json       {"format_version": 1, "check": …, "content": {"node_name", "cluster",
-                            "landmarks", "written_ms", "devices"}}
+                            "landmarks", "written_ms", "devices", "data_dir", "data_location"}}
 
 A registry entry also has the fields "mount", "was_replaced" and "is_unconfirmed" if they are set.
 
@@ -106,6 +106,8 @@ class OwnerRecord:
         cluster: A fingerprint of `cluster.secret`.
         landmarks: Digests of index rows that only this cluster has.
         devices: A copy of the node's registry.
+        data_dir, data_location: The node's data directory, and the path of that directory within
+            its own file system. Both are empty in the records of earlier releases.
     """
 
     node_name: str
@@ -113,6 +115,8 @@ class OwnerRecord:
     landmarks: tuple[str, ...]
     devices: tuple[KnownDevice, ...]
     written_ms: int = field(compare=False)
+    data_dir: str = ""
+    data_location: str = ""
 
 
 DEVICE_IDENTITY: Final = DocumentFormat(
@@ -159,12 +163,17 @@ DEVICE_REGISTRY: Final = DocumentFormat[tuple[KnownDevice, ...]](
 DEVICE_OWNER: Final = DocumentFormat[OwnerRecord](
     OWNER_FORMAT_VERSION,
     "content",
-    lambda owner: {**asdict(owner), "devices": _entries(owner.devices)},
+    lambda owner: {
+        **{key: value for key, value in asdict(owner).items() if value or "data_" not in key},
+        "devices": _entries(owner.devices),
+    },
     lambda content: OwnerRecord(
         str(content["node_name"]),
         str(content["cluster"]),
         tuple(map(str, content["landmarks"])),
         _devices(content),
         int(content["written_ms"]),
+        str(content.get("data_dir", "")),
+        str(content.get("data_location", "")),
     ),
 )

@@ -106,6 +106,7 @@ class DeviceDrain:
         source: The blobs of the device. No process may write new blobs to the device or compact it.
         referenced_blobs: Looks up the referenced blobs in the index.
         referenced_by_prefix: Returns the referenced blob IDs that start with a prefix.
+        keeps_files: Returns whether blobs in files of their own must stay on the device for now.
 
     Attributes:
         is_empty: Whether a pass has found the device empty.
@@ -120,7 +121,9 @@ class DeviceDrain:
         referenced_blobs: ReferencedBlobs,
         observer: DeviceDrainMetrics,
         referenced_by_prefix: Callable[[bytes], Iterator[bytes]] = lambda _: iter(()),
+        keeps_files: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._keeps_files = keeps_files
         self.is_empty = False
         self.stuck_count = 0
         self._number = number
@@ -163,7 +166,8 @@ class DeviceDrain:
         self._node_blobs.require_present(self._number)
         self._skipped_count = moved_count = 0
         after: BlobId | None = None
-        while found := self._files.list_ids(after, _IDS_PER_LIST):
+        keeps_files = self._keeps_files()
+        while not keeps_files and (found := self._files.list_ids(after, _IDS_PER_LIST)):
             for blob_id, _ in found:
                 moved_count += 1
                 yield from self._move_blob(self._files, blob_id)
@@ -183,7 +187,7 @@ class DeviceDrain:
         self._observer.passed(self._skipped_count)
         self.stuck_count = self._skipped_count
         # The next pass finds blobs that return from quarantine or were still being written.
-        self.is_empty = not moved_count
+        self.is_empty = not (moved_count or keeps_files)
 
     def _skip(self, description: str, reason: str) -> None:
         self._skipped_count += 1

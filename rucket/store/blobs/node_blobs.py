@@ -46,7 +46,13 @@ from rucket.model.identifiers.slot_ids import blob_of, slot_count_of, slot_ids, 
 from rucket.model.messages.node_space import advertised_bytes
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead, DiskCounts
-from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of, packed_runs
+from rucket.store.blobs.blob_ids import (
+    PackedOrigin,
+    blob_origin,
+    coding_of,
+    may_use_reserve,
+    packed_runs,
+)
 from rucket.store.blobs.device_blobs import BufferedReplica, read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
@@ -167,6 +173,8 @@ class BlobDevice:
         capacity_bytes: The size of the device, which scales its share of the replicas.
         disk: A key that is equal for devices that share a physical disk. By default, the device is
             a separate disk.
+        is_old: Whether the device is on a disk that has been replaced. Such a device is draining.
+            Its blobs can be opened, but they are neither listed nor deleted.
     """
 
     number: int
@@ -178,6 +186,7 @@ class BlobDevice:
     is_draining: bool = False
     capacity_bytes: int = 1
     disk: str = ""
+    is_old: bool = False
 
     def __post_init__(self) -> None:
         if not self.disk:
@@ -415,10 +424,17 @@ class NodeBlobs(Blobs):
             min((sum(each.values()) for each in disks.values()), default=0),
         )
 
-    def _has_space(self, number: int) -> bool:
+    def _has_space(self, number: int, blob_id: BlobId | None = None) -> bool:
         if self._refuses_writes(number) or self._is_unresponsive(number):
             return False
-        has_headroom = self._cached_free_bytes(number) >= REPLICA_HEADROOM_BYTES
+        return self._fits_replica(number, blob_id, 0)
+
+    def _fits_replica(self, number: int, blob_id: BlobId | None, size_bytes: int) -> bool:
+        free_bytes = self._cached_free_bytes(number)
+        if blob_id is not None and may_use_reserve(blob_id):
+            budget = SpaceBudget(free_bytes, self._devices[number].capacity_bytes)
+            return budget.allows(Purpose.METADATA, size_bytes)
+        has_headroom = free_bytes >= size_bytes + REPLICA_HEADROOM_BYTES
         return has_headroom and number not in self._full_devices
 
     def has_disk_for(self, file_id: BlobId) -> bool:
@@ -442,7 +458,7 @@ class NodeBlobs(Blobs):
     def accepts_slot(self, number: int, file_id: BlobId) -> bool:
         """See `SlotDevices.accepts_slot`."""
         classes = self._devices[self._spread.ranked(file_id)[0]].storage_classes
-        return self._devices[number].storage_classes == classes and self._has_space(number)
+        return self._devices[number].storage_classes == classes and self._has_space(number, file_id)
 
     def replica_space_bytes(self) -> int:
         """See `ReplicaStore.replica_space_bytes`."""
@@ -525,8 +541,9 @@ class NodeBlobs(Blobs):
         return next(healthy, ranked[0])
 
     def _holders(self, blob_id: BlobId) -> Iterator[int]:
-        """Yields the devices that hold a blob, whether intact or damaged."""
-        return (number for number in self._search_order(blob_id) if self._holds(number, blob_id))
+        """Yields the devices that hold a blob, whether intact or damaged, except old devices."""
+        numbers = (each for each in self._search_order(blob_id) if not self._devices[each].is_old)
+        return (number for number in numbers if self._holds(number, blob_id))
 
     def _holds(self, number: int, blob_id: BlobId) -> bool:
         try:
@@ -709,10 +726,7 @@ class NodeBlobs(Blobs):
             device = self._devices[number]
             if self._refuses_writes(number):
                 continue
-            if (
-                self._cached_free_bytes(number) < size_bytes + REPLICA_HEADROOM_BYTES
-                or number in self._full_devices
-            ):
+            if not self._fits_replica(number, blob_id, size_bytes):
                 refusal = refusal or StorageFullError(
                     f"{device.path} has no free space for replicas from other nodes"
                 )
@@ -978,6 +992,8 @@ class NodeBlobs(Blobs):
         # drain checks the source again after linking the copy.
         first = self.device_of(blob_id)
         for number in sorted(numbers, key=lambda it: not self._devices[it].is_draining):
+            if self._devices[number].is_old:
+                continue
             if self._is_spread and number != first and self._is_unresponsive(number):
                 continue  # A replica that remains there is later removed as an orphan or surplus.
             try:
@@ -1023,6 +1039,8 @@ class NodeBlobs(Blobs):
 
     def _until_lost(self, device: BlobDevice, listing: Iterator[T]) -> Iterator[T]:
         """Yields the items of a device's listing. Ends early if the device has disappeared."""
+        if device.is_old:
+            return
         if self._flags.is_still_lost(device.number):
             return  # The files at this path may belong to another node.
         try:
@@ -1125,7 +1143,8 @@ class _DeviceWriter(BlobWriter):
 
     @override
     def write(self, data: Buffer) -> None:
-        self._blobs.check_free_space(self._number)
+        if (blob_id := self.blob_id) is None or not may_use_reserve(blob_id):
+            self._blobs.check_free_space(self._number)
         try:
             self._writer.write(data)
         except (DeviceError, FileNotFoundError) as error:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import AccessDenied
 from rucket.model.records import BucketStatistics
 from rucket.ports.cluster import UNREACHABLE
+from rucket.ports.devices import DeviceView
 from rucket.ports.index import Table
 from rucket.service.admin import cluster_administration, device_administration
 from rucket.service.authorization.decision import decide
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rucket.model.records import BucketInfo
-    from rucket.ports.devices import DeviceView
+    from rucket.ports.machine import MachineDisk
     from rucket.wire.minio.call import AdminCall
 
 _BUCKETS_PER_SLICE: Final = 250
@@ -107,16 +108,29 @@ def _drive(index: int, device: DeviceView) -> dict[str, object]:
     }
 
 
+def _device_of(number: int, disk: MachineDisk) -> DeviceView:
+    state = "ok" if disk.state.is_working else "lost"
+    return DeviceView(number, disk.path, state, disk.free_bytes, disk.used_bytes)
+
+
 async def _info(call: AdminCall) -> object:
-    """Describes the nodes. The uptime, version and drives are known only for this node."""
+    """Describes the nodes. The uptime, version and drives are known only for this node.
+
+    One machine with parity appears as a single server with all of its disks.
+    """
     call.authorize_admin("admin:GetServerInfo")
     gateway, settings = call.context, call.context.settings
+    machine = None if gateway.machine is None else gateway.machine.view()
     devices = []
     if gateway.devices is not None and call.is_admin_allowed("admin:ListDevices"):
-        devices = await device_administration.list_devices(gateway)
+        devices = (
+            await device_administration.list_devices(gateway)
+            if machine is None
+            else [_device_of(*each) for each in enumerate(machine.members)]
+        )
     drives = [_drive(*each) for each in enumerate(d for d in devices if d.state != "drained")]
     local_name, network = call.request.host, {call.request.host: "online"}
-    if gateway.cluster is not None and call.is_admin_allowed("admin:ListNodes"):
+    if gateway.cluster is not None and machine is None and call.is_admin_allowed("admin:ListNodes"):
         local_name = (await gateway.cluster.view()).node
         network = {
             node.name: "offline" if node.role == UNREACHABLE else "online"
@@ -135,6 +149,8 @@ async def _info(call: AdminCall) -> object:
     buckets = await _statistics(call)
     usage = _usage(buckets.values())
     online_count = sum(drive["state"] == "ok" for drive in drives)
+    profile = gateway.fragments if machine is not None and drives else None
+    parity = {} if profile is None else {"standardSCParity": profile.parity_count}
     return {
         "mode": "online",
         "region": settings.region,
@@ -150,6 +166,7 @@ async def _info(call: AdminCall) -> object:
             "offlineDisks": len(drives) - online_count,
             "totalSets": [1],
             "totalDrivesPerSet": [len(drives)],
+            **parity,
         },
         "servers": servers,
     }

@@ -9,11 +9,22 @@ import pytest
 
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel
 from rucket.cluster.log.voters import target_voter_count
-from rucket.cluster.machine_layout import DISK_COUNT_MAX, DISK_COUNT_MIN, MachineLayout, layout_for
+from rucket.cluster.machine_layout import (
+    DISK_COUNT_MAX,
+    DISK_COUNT_MIN,
+    MachineLayout,
+    grown_layout,
+    layout_for,
+)
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, ClusterMap, Policy, shape
 from rucket.model.records import ClusterNode
 
 _COUNTS = range(DISK_COUNT_MIN, DISK_COUNT_MAX + 1)
+_HISTORIES = [
+    *((count, count) for count in (*range(3, 19), 24, 33, 64)),
+    *((3, 4), (3, 5), (3, 12), (4, 5), (4, 6), (4, 8), (5, 6), (6, 7), (7, 9), (8, 12), (16, 20)),
+]
+"""The number of disks with which a store is created, and the number after it has grown."""
 
 
 def _map_of(layout: MachineLayout, *, is_per_disk: bool) -> ClusterMap:
@@ -25,7 +36,7 @@ def _map_of(layout: MachineLayout, *, is_per_disk: bool) -> ClusterMap:
 
 
 def test_the_layouts_of_existing_stores_do_not_change() -> None:
-    found = [f"{len(each.nodes)}:{each.profile}" for each in map(layout_for, _COUNTS)]
+    found = [f"{len(each.nodes)}:{each.profile}" for each in map(layout_for, range(3, 17))]
 
     assert " ".join(found) == (
         "3:2+1 3:2+2 3:3+2 5:3+3 6:4+3 5:4+4 5:5+4 5:6+4 6:7+4 6:8+4 7:9+4 7:10+4 8:11+4 8:12+4"
@@ -49,9 +60,12 @@ def test_acknowledged_metadata_and_replicas_survive_the_promised_failures(count:
 
 
 @pytest.mark.parametrize("is_per_disk", [True, False], ids=["per disk", "before agreement"])
-@pytest.mark.parametrize("count", _COUNTS)
-def test_large_blobs_stay_readable_whichever_disks_fail(count: int, *, is_per_disk: bool) -> None:
-    layout = layout_for(count)
+@pytest.mark.parametrize(("first_count", "count"), _HISTORIES)
+def test_large_blobs_stay_readable_whichever_disks_fail(
+    first_count: int, count: int, *, is_per_disk: bool
+) -> None:
+    layout = layout_for(first_count)
+    layout = grown_layout(layout, count) if count > first_count else layout
     cluster_map = _map_of(layout, is_per_disk=is_per_disk)
     profile = cluster_map.profile_for(layout.profile)
     if is_per_disk:
@@ -79,3 +93,24 @@ def test_blobs_written_during_a_failure_tolerate_as_many_nodes_afterwards(count:
 
     for profile in cluster_map.profiles_for(layout.profile):
         assert cluster_map.tolerance(profile).node_count >= layout.tolerated_count, profile
+
+
+@pytest.mark.parametrize("first_count", [3, 4, 5, 6, 7, 8, 12, 16, 24])
+def test_growth_lowers_neither_the_tolerance_nor_the_space(first_count: int) -> None:
+    first = layout_for(first_count)
+    for step in (1, 2, 5):
+        before = first
+        for count in range(first_count + step, DISK_COUNT_MAX + 1, step):
+            after = grown_layout(before, count)
+
+            assert after.tolerated_count >= before.tolerated_count
+            assert after.profile.parity_count >= before.profile.parity_count
+            assert after.usable_disk_count >= before.usable_disk_count
+            assert len(after.nodes) <= 8
+            for name, disks in before.nodes.items():
+                assert after.nodes[name][: len(disks)] == disks
+            before = after
+
+
+def test_two_more_disks_double_the_space_of_four() -> None:
+    assert grown_layout(layout_for(4), 6).usable_disk_count == 2 * layout_for(4).usable_disk_count

@@ -10,17 +10,13 @@ import pytest
 
 from rucket.daemon.machine import disk_set
 from rucket.daemon.machine.disk_set import DiskSet
+from rucket.daemon.machine.disk_view import DiskViews
 from rucket.daemon.machine.node_settings import plan_node
-from rucket.datadir.machine_disks import (
-    DiskRecord,
-    DiskState,
-    KnownDisk,
-    Store,
-    find_store,
-    inspect_disk,
-    write_record,
-)
+from rucket.daemon.machine.rebuilding import SETTLING_S, Rebuilding
+from rucket.datadir.machine_disks import DiskState, find_store, inspect_disk
+from rucket.datadir.machine_records import DiskRecord, KnownDisk, Store, write_record
 from rucket.model.errors import DataDirectoryError
+from rucket.ports.machine import NodeProgress
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -51,10 +47,11 @@ def _settled(paths: list[Path], *, is_separate: bool = True, **changes: str) -> 
     store = find_store(_states(paths))
     assert store is not None
     disks = DiskSet(store, assumes_separate_disks=is_separate)
-    for _ in range(2):
+    rebuilding = Rebuilding(disks)
+    for now_s in (1, 2 + SETTLING_S):
         states = _states(paths).items()
         disks.update({p: replace(each, **changes) if each.is_empty else each for p, each in states})
-        disks.adopt_replacements()
+        rebuilding.advance(now_s, {"node-1": NodeProgress(now_s)})
     return disks
 
 
@@ -118,14 +115,50 @@ def test_a_directory_on_another_of_the_disks_is_no_replacement(paths: list[Path]
     assert "shares its disk" in _settled(paths, is_separate=False).problems[paths[1]]
 
 
-def test_a_replaced_disk_is_not_used_when_it_returns(paths: list[Path]) -> None:
+def test_a_replaced_disk_is_only_read_when_it_returns(paths: list[Path]) -> None:
     old = _empty(paths[1])
     (paths[1] / "replace").touch()
     assert _settled(paths).problems == {}
 
-    disks = _settled([old, paths[0], *paths[2:]])
+    disks = _settled([*paths, old])
 
-    assert disks.problems == {old: "another disk has replaced it"}
+    plan = plan_node(disks.store, "node-2", disks.working, Rebuilding(disks).sources)
+    assert (plan.devices, plan.old) == ((paths[1] / "blobs_2_2",), (old / "blobs_2_1",))
+    states = [each.state for each in DiskViews(disks).view(needs_progress=False).disks]
+    assert states == ["ok", "rebuilding", "ok", "ok", "old"]
+
+
+def test_a_spare_disk_replaces_a_missing_disk_only_on_request(paths, monkeypatch) -> None:
+    monkeypatch.setattr(disk_set, "paths_on_shared_disks", lambda _: [])
+    (paths[1] / "machine.json").write_text("{}")
+    (spare := paths[0].with_name("spare")).mkdir()
+    location = inspect_disk(paths[0]).record.store.disks[1].location
+
+    assert "To let it replace" in _settled([*paths, spare], location=location).problems[spare]
+    (spare / "replace").touch()
+    assert _settled([*paths, spare], location=location).working[1] == spare
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_confirmation_names_the_working_disk_to_replace(paths, monkeypatch, encoding) -> None:
+    monkeypatch.setattr(disk_set, "mount_point_of", lambda _, path, __: path)
+    (spare := paths[0].with_name("spare")).mkdir()
+
+    (spare / "replace").write_text("/elsewhere", encoding)
+    assert "not the path of a disk" in _settled([*paths, spare]).problems[spare]
+    (spare / "replace").write_text(f"{paths[2]}/\r\n", encoding)
+    disks = _settled([*paths, spare])
+
+    assert disks.replacements == {spare: 2}
+    assert inspect_disk(spare).record is None, "the nodes have not reported a complete store"
+
+
+def test_a_container_layer_is_never_adopted(paths: list[Path], monkeypatch) -> None:
+    monkeypatch.setattr(disk_set, "paths_on_shared_disks", lambda _: [])
+    monkeypatch.setattr(disk_set, "is_container_layer", lambda _: True)
+    _empty(paths[1])
+
+    assert _settled(paths, is_separate=False).problems == {paths[1]: "no disk is mounted there"}
 
 
 def test_no_disk_becomes_obsolete_while_the_metadata_has_no_majority(paths: list[Path]) -> None:
@@ -173,8 +206,9 @@ def test_one_observation_of_a_slow_disk_is_not_enough_to_adopt_it(paths: list[Pa
     states = _states(paths)
     disks = DiskSet(find_store(states), assumes_separate_disks=True)
 
-    for _ in range(3):
+    rebuilding = Rebuilding(disks)
+    for now_s in range(1, 10):
         disks.update(states)
-        disks.adopt_replacements()
+        rebuilding.advance(now_s, {"node-1": NodeProgress(now_s)})
 
     assert inspect_disk(paths[1]).record is None

@@ -20,7 +20,7 @@ def test_bulk_data_is_encrypted_even_on_loopback_unless_the_operator_decides_oth
 ) -> None:
     names = list(layout_for(4).nodes)
     peers = {name: BindAddress("127.0.0.1", 9010 + 2 * n) for n, name in enumerate(names)}
-    store = SimpleNamespace(disks=[None] * 4, secret="s" * 32)
+    store = SimpleNamespace(layout=layout_for(4), secret="s" * 32)
 
     cluster = MachineCluster.of(ClusterSettings(**configured), store, names[0], peers)
 

@@ -19,7 +19,8 @@ from rucket.daemon.machine.node_settings import forget_replaced_devices, plan_no
 from rucket.daemon.machine.start import check_machine_start
 from rucket.daemon.preflight import check_addresses
 from rucket.daemon.start_checks import check_machine
-from rucket.datadir.machine_disks import DiskRecord, Store, inspect_disk, write_record
+from rucket.datadir.machine_disks import inspect_disk
+from rucket.datadir.machine_records import DiskRecord, Store, write_record
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.store.blobs.device_preparation import read_registry
@@ -83,7 +84,6 @@ def test_a_new_store_on_separate_disks_gets_parity_and_its_buckets(tmp_path: Pat
     ("directories", "variable", "value"),
     [
         ("data{1...2}", _SEPARATE, "true"),
-        ("data{1...17}", _SEPARATE, "true"),
         ("data{1...4}", _SEPARATE, "false"),
         ("data{1...4}", "RUCKET__STORAGE__SYNC__DATA", "never"),
     ],
@@ -168,11 +168,42 @@ def test_directories_on_one_disk_are_refused(monkeypatch) -> None:
         check_machine_start(_settings())
 
 
-def test_a_store_refuses_more_disks_and_too_few_disks() -> None:
+@pytest.mark.parametrize(
+    ("directories", "parity", "message"),
+    [
+        ("data{1...2}", "EC:1", "parity needs 3 to 64 disks"),
+        ("data1", "ec:2", "parity needs 3 to 64 disks"),
+        ("data{1...3}", "EC:2", "Use EC:1"),
+    ],
+)
+def test_a_new_store_without_the_requested_parity_is_refused(directories, parity, message) -> None:
+    variables = _ROOT | {"MINIO_STORAGE_CLASS_STANDARD": parity}
+
+    with pytest.raises(ConfigurationError, match=message):
+        translate(MinioCommand([directories]), variables)
+    assert translate(MinioCommand(["data{1...17}"]), variables).warnings == ()
+
+
+def test_the_check_previews_a_growth_and_writes_nothing() -> None:
+    _create_store()
+    previews, disks = [], [*_DISKS, "data5", "data6"]
+
+    check_machine_start(_settings(disks), previews.append)
+    check_machine_start(_settings(disks, grow_to=6), previews.append)
+
+    assert all("from 2+2 to 4+2" in each for each in previews)
+    assert ["To confirm" in each for each in previews] == [True, False]
+    assert sorted(each.name for each in Path().iterdir()) == _DISKS
+    with pytest.raises(DataDirectoryError, match="2 other directories are empty"):
+        check_machine_start(_settings(disks, grow_to=7))
+    (Path("data4") / "machine.json").write_text("{}")
+    with pytest.raises(DataDirectoryError, match="a disk is missing"):
+        check_machine_start(_settings(disks, grow_to=6))
+
+
+def test_a_store_refuses_too_few_disks() -> None:
     _create_store()
 
-    with pytest.raises(ConfigurationError, match="created with 4 disks"):
-        check_machine_start(_settings([*_DISKS, "data5"]))
     with pytest.raises(DataDirectoryError, match="only 2 of the store's 4 disks"):
         check_machine_start(_settings(["a", "b", "data3", "data4"]))
 
@@ -180,7 +211,7 @@ def test_a_store_refuses_more_disks_and_too_few_disks() -> None:
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"machine": {"disks": ["a", "b"]}}, "parity needs 3 to 16"),
+        ({"machine": {"disks": ["a", "b"]}}, "parity needs 3 to 64"),
         ({"machine": {"disks": ["a", "b", "a"]}}, "twice"),
         ({"machine": {"peer_bind": "0.0.0.0:9010"}}, "a specific IP address"),
         (

@@ -1,0 +1,133 @@
+"""The shared memory through which a machine's supervisor and its nodes inform each other.
+
+Each value has a single writer. A reader retries if it sees half of a write, so no process holds a
+lock that it could take into a hanging disk.
+"""
+
+from __future__ import annotations
+
+import enum
+import mmap
+import struct
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+
+import msgspec
+from typing_extensions import override
+
+from rucket.model.encoding.crc32c import crc32c
+from rucket.model.encoding.type_analysis import analyze_types
+from rucket.ports.machine import Machine, MachineView, NodeProgress
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+T = TypeVar("T")
+
+_HEADER: Final = struct.Struct("<II")
+_VIEW_SIZE_BYTES: Final = 2 * 1024 * 1024
+_SMALL_SIZE_BYTES: Final = 1024
+_READ_ATTEMPTS_MAX: Final = 100
+
+
+class Service(enum.IntEnum):
+    """What a gateway can do for its clients."""
+
+    NOTHING = 0
+    READS = 1
+    EVERYTHING = 2
+
+
+class Readiness(NamedTuple):
+    """A gateway's last check of its node.
+
+    Attributes:
+        checked_s: the end of the check on the monotonic clock, or 0 if the gateway is not running.
+    """
+
+    service: Service = Service.NOTHING
+    is_listening: bool = False
+    checked_s: float = 0.0
+
+
+analyze_types(MachineView, NodeProgress, Readiness)
+
+
+class SharedValue(Generic[T]):
+    """A value that the processes forked after its creation share."""
+
+    def __init__(self, default: T, size_bytes: int = _SMALL_SIZE_BYTES) -> None:
+        self._memory = mmap.mmap(-1, size_bytes)
+        self._default = default
+        self._last = b"", default
+        self.clear()
+
+    def clear(self) -> None:
+        """Restores the initial value."""
+        self.write(self._default)
+
+    def write(self, value: T) -> None:
+        """Replaces the value."""
+        data = msgspec.msgpack.encode(value)
+        self._memory[: _HEADER.size + len(data)] = _HEADER.pack(len(data), crc32c(data)) + data
+
+    def read(self) -> T:
+        """Returns the value, or the previous value if the writer is stuck. Thread-safe."""
+        for _ in range(_READ_ATTEMPTS_MAX):
+            size_bytes, checksum = _HEADER.unpack_from(self._memory)
+            data = self._memory[_HEADER.size : _HEADER.size + size_bytes]
+            if data == self._last[0]:
+                break
+            if crc32c(data) == checksum:
+                self._last = data, msgspec.msgpack.decode(data, type=type(self._default))
+                break
+        return self._last[1]
+
+
+class MachineBoard:
+    """The values that a machine's processes share.
+
+    Args:
+        gateways: the node and the name of each gateway process, including the consoles.
+
+    Attributes:
+        view: written by the supervisor.
+        progress: written by the maintenance process of each node, by the node's name.
+        readiness: written by each gateway.
+    """
+
+    def __init__(self, nodes: Iterable[str], gateways: Iterable[tuple[str, str]]) -> None:
+        self.view = SharedValue(MachineView(), _VIEW_SIZE_BYTES)
+        self.progress = {name: SharedValue(NodeProgress()) for name in nodes}
+        self.readiness = {each: SharedValue(Readiness()) for each in gateways}
+
+    def rivals_of(self, gateway: tuple[str, str]) -> list[Readiness]:
+        """Returns the readiness of the other nodes' gateways on the same port."""
+        node, name = gateway
+        return [
+            value.read()
+            for (other_node, other), value in self.readiness.items()
+            if other_node != node and (other == "console") == (name == "console")
+        ]
+
+    def forget_node(self, node: str) -> None:
+        """Discards what a node has reported, because the node has stopped."""
+        self.progress[node].clear()
+        for (other_node, _), value in self.readiness.items():
+            if other_node == node:
+                value.clear()
+
+
+class BoardLink(Machine):
+    """Implements the `Machine` port for one node."""
+
+    def __init__(self, board: MachineBoard, node: str) -> None:
+        self._board = board
+        self._node = node
+
+    @override
+    def view(self) -> MachineView:
+        return self._board.view.read()
+
+    @override
+    def report(self, progress: NodeProgress) -> None:
+        self._board.progress[self._node].write(progress)

@@ -1,0 +1,75 @@
+"""Keeps clients away from a machine's node that serves them worse than another node would.
+
+A cluster leaves this to the readiness checks of a load balancer. A machine has none, so each
+gateway checks its own node, and leaves the shared port while another node can do more. If no node
+can serve, all gateways keep listening, so that clients get an error that explains the cause.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from rucket.daemon.machine_board import Readiness, Service
+from rucket.model.errors import OperatingError
+from rucket.observe.log import get_logger
+from rucket.runtime.activity import ACTIVITY
+from rucket.service.health_checks import HealthChecks
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rucket.daemon.machine_board import MachineBoard
+    from rucket.net.http.server import HttpServer
+    from rucket.service.context import GatewayContext
+
+CHECK_INTERVAL_S: Final = 1.0
+SILENT_S: Final = 15.0
+"""A gateway that has not finished a check for this long is frozen."""
+
+_CHECK_S_MAX: Final = 10.0
+_FRESH_S: Final = 5.0
+
+_log = get_logger(__name__)
+
+
+def is_outdone(service: Service, rivals: Iterable[Readiness], now_s: float) -> bool:
+    """Returns whether another node is listening and can do more for a client."""
+    return any(
+        each.is_listening and each.service > service and now_s - each.checked_s < _FRESH_S
+        for each in rivals
+    )
+
+
+async def share_port(
+    context: GatewayContext, server: HttpServer, board: MachineBoard, gateway: tuple[str, str]
+) -> NoReturn:
+    """Publishes this gateway's readiness, and listens only while no other node is better."""
+    health, service, was_outdone = HealthChecks(context), Service.NOTHING, False
+    while True:
+        previous, service = service, Service.NOTHING
+        with suppress(OperatingError, TimeoutError):
+            service = await context.tasks.within(_CHECK_S_MAX, _check(context, health, previous))
+        now_s = context.clock.monotonic_s()
+        is_worse = is_outdone(service, board.rivals_of(gateway), now_s)
+        # A single late check is no reason to close the connections of clients.
+        if is_worse and was_outdone:
+            if server.is_listening:
+                _log.warning("leaving the clients to the other nodes", serves=service.name.lower())
+            server.withdraw()
+        elif not (is_worse or server.is_listening):
+            _log.info("accepting clients again")
+            server.rejoin()
+        was_outdone = is_worse
+        board.readiness[gateway].write(Readiness(service, server.is_listening, now_s))
+        await context.tasks.sleep(CHECK_INTERVAL_S)
+
+
+async def _check(context: GatewayContext, health: HealthChecks, previous: Service) -> Service:
+    # The loss of the quorum counts as activity, but another program fills a disk unnoticed.
+    is_known = previous is not Service.NOTHING and ACTIVITY.is_idle()
+    if not (is_known or await health.is_ready()):
+        return Service.NOTHING
+    has_space = context.has_free_space
+    is_full = has_space is not None and not await context.tasks.run_blocking(has_space)
+    return Service.READS if is_full else Service.EVERYTHING

@@ -1,0 +1,105 @@
+"""The port through which the nodes of one machine with parity reach the machine's supervisor."""
+
+from __future__ import annotations
+
+import enum
+from typing import Protocol
+
+import msgspec
+
+
+@enum.unique
+class DiskStatus(enum.StrEnum):
+    """The state of one of a machine's directories. The values appear in the admin API."""
+
+    OK = "ok"
+    FULL = "full"
+    REBUILDING = "rebuilding"
+    """The disk has replaced another disk, and the store is not complete yet."""
+    SHARED = "shared"
+    """The directory is not on a disk of its own."""
+    FAILED = "failed"
+    OLD = "old"
+    """The disk has been replaced, but may still be needed."""
+    RETIRED = "retired"
+    UNUSED = "unused"
+
+    @property
+    def is_working(self) -> bool:
+        """Whether the disk holds its share of the store's data, or is receiving that share."""
+        return self in (DiskStatus.OK, DiskStatus.FULL, DiskStatus.REBUILDING, DiskStatus.SHARED)
+
+    @property
+    def is_member(self) -> bool:
+        """Whether the store's layout counts on the disk."""
+        return self.is_working or self is DiskStatus.FAILED
+
+
+class MachineDisk(msgspec.Struct, frozen=True):
+    """One of a machine's directories.
+
+    Attributes:
+        reason: a sentence that explains any state except `OK`.
+        node: the node that the disk belongs to. Empty unless the state `is_member`.
+        has_metadata: whether the node stops without this disk.
+        used_bytes, free_bytes: 0 if the disk cannot be measured.
+    """
+
+    path: str
+    state: DiskStatus
+    reason: str = ""
+    node: str = ""
+    has_metadata: bool = False
+    used_bytes: int = 0
+    free_bytes: int = 0
+
+
+class MachineView(msgspec.Struct, frozen=True):
+    """What the supervisor has seen during the last second.
+
+    Attributes:
+        disks: the store's disks in their order, followed by the other directories.
+        is_converting: whether large objects of a converted server may still have a single copy.
+        needs_progress: whether the supervisor is waiting for `NodeProgress`.
+    """
+
+    disks: tuple[MachineDisk, ...] = ()
+    is_converting: bool = False
+    needs_progress: bool = False
+
+    @property
+    def members(self) -> list[MachineDisk]:
+        """The disks that the store's layout counts on."""
+        return [each for each in self.disks if each.state.is_member]
+
+
+class NodeProgress(msgspec.Struct, frozen=True):
+    """What a node has established after a majority of the voters confirmed its index.
+
+    Attributes:
+        confirmed_s: when the node asked the majority, on the system's monotonic clock.
+        is_complete: whether the node has all of its blobs, and every voter can vote.
+        has_copied: whether the node has copied its blobs from all of its old disks.
+        has_encoded: whether the node is the leader and has found no large object left to encode.
+        is_draining: whether a device of a converted server still has blobs.
+        has_drained: whether the node is using such a device that has become empty.
+    """
+
+    confirmed_s: float = 0.0
+    is_complete: bool = False
+    has_copied: bool = False
+    has_encoded: bool = False
+    is_draining: bool = False
+    has_drained: bool = False
+
+
+class Machine(Protocol):
+    """A node's link to its machine's supervisor. No method blocks."""
+
+    def view(self) -> MachineView:
+        """Returns the state of the machine's disks."""
+        ...
+
+    def report(self, progress: NodeProgress) -> None:
+        """Replaces this node's previous report."""
+        ...

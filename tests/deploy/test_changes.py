@@ -62,7 +62,7 @@ def test_a_local_node_fills_drains_and_erases_its_devices(project: Project) -> N
 
 
 @pytest.mark.long
-def test_a_node_with_parity_keeps_its_layout_and_is_erased_from_all_disks(project: Project) -> None:
+def test_a_node_with_parity_can_only_grow_and_is_erased_from_all_disks(project: Project) -> None:
     eu = region("eu", buckets=_BUCKETS)
     eu["settings"]["storage"] = {"assume_separate_disks": True}
     (node,) = eu["nodes"]
@@ -71,6 +71,16 @@ def test_a_node_with_parity_keeps_its_layout_and_is_erased_from_all_disks(projec
     project.run("up")
     directory = project.node_directory("eu", "eu-1")
     assert len(list(directory.glob("disk-*/machine.json"))) == 3
+
+    project.s3("eu").put_object(Bucket="photos", Key="cat", Body=body_of("cat"))
+    node["devices"].append({"path": "disk-4"})
+    project.declare({"data": "delete", "regions": [eu]})
+    assert "grow_to: 4" in project.run("up", expect=1).err
+    node["settings"] = {"machine": {"grow_to": 4}}
+    project.declare({"data": "delete", "regions": [eu]})
+    project.run("up")
+    assert len(list(directory.glob("disk-*/machine.json"))) == 4
+    assert project.s3("eu").get_object(Bucket="photos", Key="cat")["Body"].read() == body_of("cat")
 
     project.declare({"data": "delete", "regions": [{**eu, "nodes": [node | {"parity": False}]}]})
     assert "cannot change" in project.run("up", expect=1).err

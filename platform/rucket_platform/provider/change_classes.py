@@ -94,7 +94,7 @@ SINGLE_DATA_DIRECTORY = Change(
     _REFUSED,
     "On a single server, `up` cannot replace the first device, because it holds the only copy of "
     "the data. Run `down` with `data: keep`, move the directory yourself, change `devices`, and "
-    "run `up`. `parity` and the devices of a node with parity can never change.",
+    "run `up`. `parity` can never change, and a node with parity can only gain devices.",
 )
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),

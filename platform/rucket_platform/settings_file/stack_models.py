@@ -112,8 +112,9 @@ class Node(Section):
     metadata. A node in a local container has only one device, without options. The default is one
     device, `data`."""
     parity: Flag = False
-    """Store parity across the 3 to 16 devices of a region's only node, so that any one disk may
-    fail. Each device must be on its own disk. Neither this field nor the devices can change later.
+    """Store parity across the 3 to 64 devices of a region's only node, so that any one disk may
+    fail. Each device must be on its own disk. This field cannot change later. To add devices,
+    append them, and set `machine.grow_to` in `settings` to the new number of devices.
     """
     settings: Settings = Field(default_factory=dict, repr=False)
     """Sections of `rucket.toml` for this node. They override the region's settings key by key."""

@@ -4,6 +4,7 @@
 |--------------------------------|---------------------------------------------------------------|
 | a blob device is added         | A rolling restart.                                            |
 | a blob device is removed       | Restart, drain it to the other devices, and restart again.    |
+| a node with parity gains disks | One restart. The server re-encodes its objects by itself.     |
 | the data directory is replaced | The node starts empty, and the cluster backfills it.          |
 
 Each step is derived from the node's current `rucket.toml` and the content of its directories, so an
@@ -121,15 +122,28 @@ def change_disks(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
         list(member_addresses(settings)),
     )
     if current.disks != _layout(plan).disks:
-        raise SubstrateError(
-            f"Node {plan.region}/{plan.name} was not changed, because `parity` and the devices of "
-            "a node with parity cannot change. Restore their previous values. To replace a disk, "
-            "mount an empty disk at the same path. For another layout, deploy a new region and "
-            "replicate or copy the objects to it."
-        )
+        _require_growth(plan, current.disks)
+        return
     is_changed = current.directories != _layout(plan).directories
     if is_changed or _was_interrupted(current, members, disks):
         _DiskChange(plan, current, members, disks, peers).run()
+
+
+def _require_growth(plan: NodePlan, current: tuple[str, ...]) -> None:
+    """Accept only a confirmed growth. `rucket serve --check` then checks the new disks."""
+    planned, refusal = _layout(plan).disks, f"Node {plan.region}/{plan.name} was not changed"
+    if not current or planned[: len(current)] != current:
+        raise SubstrateError(
+            f"{refusal}, because `parity` and the existing devices of a node with parity cannot "
+            "change. Restore their previous values, and append any new devices. To replace a "
+            "disk, mount an empty disk at the same path. For another layout, deploy a new region "
+            "and replicate or copy the objects to it."
+        )
+    if plan.settings.sections["machine"].get("grow_to") != len(planned):
+        raise SubstrateError(
+            f"{refusal}, because adding {', '.join(planned[len(current) :])} cannot be undone. To "
+            f"confirm, add `machine: {{grow_to: {len(planned)}}}` to the node's `settings`."
+        )
 
 
 def finish_disk_change(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology.model import Credentials, Node, Region
 
 _WEIGHT_MAX = 1_000_000
-_PARITY_DEVICE_COUNTS = range(3, 17)
+_PARITY_DEVICE_COUNTS = range(3, 65)
 _BUCKET_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket.config.settings import Settings
-from rucket.datadir.machine_disks import DiskRecord, KnownDisk, Store, write_record
+from rucket.datadir.machine_records import DiskRecord, KnownDisk, Store, write_record
 from rucket_platform.errors import SubstrateError, TopologyError
 from rucket_platform.hosts.node_requirements import directories_of
 from rucket_platform.hosts.unit import render_unit
@@ -43,7 +43,7 @@ def test_the_server_accepts_the_settings() -> None:
 @pytest.mark.parametrize(
     ("config", "reason"),
     [
-        (node(parity=True, devices=DEVICES[:2]), "parity needs 3 to 16"),
+        (node(parity=True, devices=DEVICES[:2]), "parity needs 3 to 64"),
         (node(parity=True, devices=[*DEVICES, {"path": "d", "weight": 2}]), "Remove `weight`"),
         (region(nodes=members(1, 2, 3, parity=True, devices=DEVICES)), "a region with one node"),
         (contained(**node(parity=True, devices=DEVICES)), "only one device"),
@@ -66,7 +66,7 @@ def test_a_host_starts_the_service_without_any_one_disk() -> None:
 
 
 @pytest.mark.parametrize("is_reverse", [False, True])
-@pytest.mark.parametrize("changes", [{"parity": False}, {"devices": [*DEVICES, {"path": "d"}]}])
+@pytest.mark.parametrize("changes", [{"parity": False}, {"devices": [{"path": "d"}, *DEVICES]}])
 def test_up_neither_converts_a_node_nor_changes_its_disks(changes, *, is_reverse: bool) -> None:
     current, planned = (_settings(), _settings(**changes))[:: -1 if is_reverse else 1]
     peers = SimpleNamespace(settings=lambda _: tomllib.loads(render(current)))
@@ -75,6 +75,17 @@ def test_up_neither_converts_a_node_nor_changes_its_disks(changes, *, is_reverse
     change_disks(replace(plan, settings=current), None, peers)
     with pytest.raises(SubstrateError, match="cannot change"):
         change_disks(plan, None, peers)
+
+
+def test_up_adds_disks_to_a_node_only_after_a_confirmation() -> None:
+    peers = SimpleNamespace(settings=lambda _: tomllib.loads(render(_settings())))
+    planned = _settings(devices=[*DEVICES, {"path": "d"}])
+    plan = NodePlan("eu", "eu-1", Path("/mnt"), (), planned, start_timeout_s=0.0)
+
+    with pytest.raises(SubstrateError, match="grow_to: 4"):
+        change_disks(plan, None, peers)
+    planned.sections["machine"]["grow_to"] = 4
+    change_disks(plan, None, peers)
 
 
 def test_erasure_covers_all_disks_of_the_store_and_nothing_else(tmp_path: Path) -> None:

@@ -1,0 +1,1 @@
+"""Runs the real supervisor of a machine with modelled disks and nodes."""

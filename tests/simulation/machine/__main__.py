@@ -1,0 +1,9 @@
+"""Runs seeds of a machine's supervisor: ``python -m tests.simulation.machine 0..1000``."""
+
+import sys
+
+from tests.simulation.command_line import run_seeds
+from tests.simulation.machine.run import MachineFailedError, run_seed
+
+if __name__ == "__main__":
+    sys.exit(run_seeds("tests.simulation.machine", run_seed, MachineFailedError))

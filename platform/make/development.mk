@@ -53,6 +53,7 @@ docs: .venv/installed site ## Build the documentation site, and check its links,
 .PHONY: docs-pages
 docs-pages: .venv/installed ## Regenerate the alerts and the references for settings, metrics, the CLI, S3 operations and the admin API
 	@for page in alerts settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
+	@.venv/bin/python -m tests.contract.promises
 
 .PHONY: site
 site: .tools/docs/installed ## Build the documentation site into dist/site (REPOSITORY_URL adds links to the source)

@@ -5,7 +5,6 @@ Each test runs on a real cluster with embedded metadata, and on a real cluster w
 
 import json
 import os
-import re
 import shutil
 from contextlib import ExitStack
 
@@ -13,37 +12,28 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket.model.jobs.holds import HoldReason
-from rucket.observe.problems.runbooks import DATABASE_RUNBOOKS, RUNBOOKS
 from tests.functional.replication_rules import create_versioned, replicate, replication_rule
 from tests.support.clients import boto_client, client_of
 from tests.support.cluster import NAMES, Cluster
-from tests.support.forked_rucket import run_rucket
 from tests.support.notification_receiver import Receiver, notify
 from tests.support.polling import wait_until
 from tests.support.postgres import DatabaseCluster, Postgres
 from tests.support.regions import SECRET
-from tests.support.server import ROOT, RucketProcess, free_ports, start_together
+from tests.support.runbooks import (
+    DATABASE,
+    EMBEDDED,
+    OWN_TESTS,
+    PLACEHOLDERS,
+    RAFT_TERMS,
+    commands_in,
+    follow_runbooks,
+    require,
+    runbooks_of,
+)
+from tests.support.server import RucketProcess, free_ports, start_together
 
-EMBEDDED, DATABASE = "embedded", "database"
 MODES = pytest.mark.parametrize("mode", [EMBEDDED, DATABASE])
 
-_ABSENT_PROBLEMS = {
-    EMBEDDED: {"RucketDatabaseUnavailable", "RucketDatabaseConnectionsExhausted"},
-    DATABASE: {
-        "RucketCheckpointsFail",
-        "RucketNodeBehind",
-        "RucketQuorumOutOfReach",
-        "RucketVoterOutOfReach",
-    },
-}
-"""The problems whose metrics never have a bad value in a mode."""
-
-_PLACEHOLDERS = {
-    "BUCKET": "photos",
-    "NAME": "scrub",
-    "NODE": "two",
-    "TARGET": "hook:webhook",
-}
 _IMPORT = "import objects {other} --source-region eu-central-1 source:"
 _COMPLETED = {
     "admin event discard TARGET --id ID": ["admin event discard TARGET --id {event_id}"],
@@ -56,37 +46,12 @@ _COMPLETED = {
 }
 """The complete form of the commands that a step abbreviates, after any command that they need."""
 
-_RECOVER = "cluster recover -d DIR"
-_OWN_TESTS = {_RECOVER, "admin device replace", "restore", "verify"}
-"""These commands need a stopped node, a lost disk or an empty store."""
-
-_ANSWERS = {
-    "geo join": "has already joined",
-    "geo resolve keep BUCKET --yes": "no undecided versions",
-}
-"""The expected refusals of the commands whose work is already done."""
-
 _TRUST = {
     "Version": "2012-10-17",
     "Statement": [{"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}],
 }
-_RAFT_TERMS = re.compile(r"raft|voter|learner|cluster recover", re.IGNORECASE)
 _TIMERS = {"rucket.daemon.telemetry.monitor.INTERVAL_S": 0.5}
-_KEYS = {
-    f"{prefix}_{name}": value
-    for prefix in ("RUCKET", "RUCKET_SOURCE")
-    for name, value in (("ACCESS_KEY", ROOT.access_key), ("SECRET_KEY", ROOT.secret_key))
-}
 _BODY = os.urandom(100_000)
-
-
-def runbooks_of(mode):
-    runbooks = RUNBOOKS | DATABASE_RUNBOOKS if mode == DATABASE else RUNBOOKS
-    return {name: each for name, each in runbooks.items() if name not in _ABSENT_PROBLEMS[mode]}
-
-
-def commands_in(steps):
-    return set(re.findall(r"`rucket ([^`]+)`", " ".join(steps)))
 
 
 def recommended_commands(mode):
@@ -94,29 +59,10 @@ def recommended_commands(mode):
     return commands_in([*holds, *(it for each in runbooks_of(mode).values() for it in each.steps)])
 
 
-def run(server, command):
-    """Runs a command on a server's machine, where it finds the server's settings."""
-    words = [_PLACEHOLDERS.get(word, word) for word in command.split()]
-    return run_rucket(*words, environment=_KEYS, cwd=server.directory)
-
-
-def require(server, command):
-    """Returns a command's output. A cluster may refuse a command while its leader changes."""
-    outputs = []
-
-    def succeeds():
-        done = run(server, command)
-        outputs.append(done.stdout + done.stderr)
-        return _ANSWERS[command] in outputs[-1] if command in _ANSWERS else done.returncode == 0
-
-    wait_until(succeeds, lambda: f"`rucket {command}` succeeds. Its output is: {outputs[-1]}")
-    return outputs[-1]
-
-
 def set_event_aside(server, receiver):
     """Returns the ID of an event that the notification target has rejected."""
     client, receiver.statuses["rejected"] = client_of(server), 400
-    notify(client, _PLACEHOLDERS["TARGET"])
+    notify(client, PLACEHOLDERS["TARGET"])
     client.put_object(Bucket="bucket", Key="rejected")
     events = wait_until(lambda: json.loads(require(server, "admin event list -f json"))["events"])
     return events[0]["id"]
@@ -162,34 +108,11 @@ def check_service(server, *, writes_first=False):
     wait_until(serves, "the node serves requests", retry_on=(ClientError,))
 
 
-def follow_runbooks(server, mode, *names):
-    """Waits for some problems, and runs the commands of all problems that the node then lists."""
-
-    def listed():
-        problems = json.loads(run(server, "admin problems -f json").stdout)["problems"]
-        return {each["name"] for each in problems}.issuperset(names) and problems
-
-    problems = wait_until(listed, f"the problems {names}", retry_on=(json.JSONDecodeError,))
-    for problem in problems:
-        assert tuple(problem["runbook"]["steps"]) == runbooks_of(mode)[problem["name"]].steps
-    commands = commands_in(step for each in problems for step in each["runbook"]["steps"])
-    texts = [json.dumps(problems)]
-    for command in sorted(commands - _OWN_TESTS):
-        if command.startswith("cluster ok-to-stop"):  # Its exit code is its verdict.
-            done = run(server, command)
-            texts.append(done.stdout + done.stderr)
-            assert done.returncode in (0, 1), texts[-1]
-        else:
-            texts.append(require(server, command))
-    assert mode == EMBEDDED or not _RAFT_TERMS.search(" ".join(texts)), texts
-    return commands
-
-
 def test_no_runbook_of_the_database_mode_refers_to_raft():
     steps = [step for each in runbooks_of(DATABASE).values() for step in each.steps]
 
-    assert [step for step in steps if _RAFT_TERMS.search(step)] == []
-    assert recommended_commands(EMBEDDED) >= {*_COMPLETED, *_OWN_TESTS}
+    assert [step for step in steps if RAFT_TERMS.search(step)] == []
+    assert recommended_commands(EMBEDDED) >= {*_COMPLETED, *OWN_TESTS}
 
 
 @MODES
@@ -220,10 +143,10 @@ def test_every_recommended_command_succeeds(mode, postgres, stack, tmp_path):
     values = {"other": other.endpoint, "role_arn": role["Role"]["Arn"], "event_id": event_id}
     require(server, "geo verify")
 
-    for command in sorted(recommended_commands(mode) - _OWN_TESTS):
+    for command in sorted(recommended_commands(mode) - OWN_TESTS):
         for line in _COMPLETED.get(command, [command]):
             output = require(server, line.format_map(values))
-            assert mode == EMBEDDED or not _RAFT_TERMS.search(output), output
+            assert mode == EMBEDDED or not RAFT_TERMS.search(output), output
 
 
 @MODES
@@ -240,45 +163,6 @@ def test_a_lost_node_is_reported_verified_and_replaced(cluster, mode):
     cluster.await_stored("one", "photos", "cat")
     check_service(lost)
     require(survivor, "admin problems")
-
-
-@MODES
-@pytest.mark.slow
-def test_the_runbook_recovers_from_the_loss_of_most_nodes(cluster, mode, stack):
-    survivor, *lost = cluster.servers.values()
-    for server in lost:
-        server.kill()
-        shutil.rmtree(server.data_dir)
-
-    commands = follow_runbooks(survivor, mode, "RucketLeaderMissing")
-    require(survivor, "admin job list")  # Held jobs may become a problem only later.
-    assert "cluster maintenance NODE --for 2h" not in commands
-
-    assert (_RECOVER in commands) == (mode == EMBEDDED)
-    if mode == EMBEDDED:
-        survivor.stop()
-        require(survivor, f"cluster recover -d {survivor.data_dir} --yes")
-        del survivor.config["cluster"]
-        survivor.start()
-    else:
-        start_together(lost, stack)
-        cluster.await_stored("one", "photos", "cat")
-    check_service(survivor)
-    require(survivor, "admin problems")
-
-
-@MODES
-@pytest.mark.slow
-def test_a_backup_restores_a_lost_cluster(cluster, postgres, stack, tmp_path):
-    require(cluster.servers["one"], f"backup {tmp_path / 'backups'}")
-    for server in cluster.servers.values():
-        server.kill()
-    new = new_cluster(tmp_path / "new", postgres)
-    new.start(stack)
-
-    require(new.servers["one"], f"restore {tmp_path / 'backups'}")
-
-    check_service(new.servers["two"])
 
 
 @pytest.mark.parametrize("mode", [DATABASE])

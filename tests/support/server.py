@@ -159,12 +159,16 @@ class RucketProcess:
             raise
         return self
 
+    def write_config(self) -> None:
+        """Write the configuration for the next start or command."""
+        self.config_path.write_text(to_toml(self.config), encoding="utf-8")
+
     def spawn(self) -> None:
         """Write the configuration and start the server without waiting for anything."""
         if self._process is not None and self._process.poll() is None:
             raise ServerProcessError(f"already running as pid {self._process.pid}")
         self._family = []
-        self.config_path.write_text(to_toml(self.config), encoding="utf-8")
+        self.write_config()
         arguments = ["serve", "-c", str(self.config_path), *self.arguments]
         with self.log_path.open("ab") as log:
             self._log_start_bytes = log.tell()

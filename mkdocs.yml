@@ -115,6 +115,7 @@ nav:
       - reference/s3-compatibility.md
       - reference/s3-rules.md
       - reference/consistency.md
+      - reference/promises.md
       - reference/region-guarantees.md
       - reference/authorization.md
       - guides/iam.md

@@ -24,6 +24,8 @@ _ALLOWED = {
     # These look for unrelated entries, and never open or delete them.
     "store/empty_directories.py",
     "config/minio.py",
+    # This copies every entry.
+    "daemon/machine/metadata_move.py",
     # These list other directories than Rucket's.
     "console/assets.py",
     "daemon/process_control.py",

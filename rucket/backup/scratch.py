@@ -34,7 +34,8 @@ def scratch_directory(settings: Settings, disk: Disk) -> Iterator[str]:
         try:
             yield directory
         finally:
-            _clear_directory(disk, directory)
+            with suppress(FileNotFoundError, DeviceError):  # The result outlasts this node's disk.
+                _clear_directory(disk, directory)
 
 
 def clear_scratch(settings: Settings) -> None:

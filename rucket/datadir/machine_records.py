@@ -71,6 +71,8 @@ class Store:
         sealing_key: the sealing key of that server, as hexadecimal digits. Otherwise empty.
         is_converting: whether large objects of that server may still have a single copy.
         grown: the layout, if disks were added after the store was created.
+        recoveries: the number of commands that the store had after each recovery, if known. A disk
+            whose record lacks a recovery may have writes that this recovery gave up.
     """
 
     store_id: str
@@ -80,6 +82,7 @@ class Store:
     sealing_key: str = field(default="", repr=False)
     is_converting: bool = False
     grown: MachineLayout | None = None
+    recoveries: tuple[int, ...] = ()
 
     @property
     def layout(self) -> MachineLayout:
@@ -116,6 +119,10 @@ class DiskRecord:
         """The generation of the disk that has this record."""
         return self.store.disks[self.number].generation
 
+    def has_missed_recovery(self, store: Store) -> bool:
+        """Returns whether the store was recovered without this disk."""
+        return len(self.store.recoveries) < len(store.recoveries)
+
     def is_outdated_by(self, store: Store) -> bool:
         """Returns whether another record of the store shows that this disk has been replaced."""
         known = store.disks[self.number : self.number + 1]
@@ -140,6 +147,7 @@ def _encode(record: DiskRecord) -> dict[str, object]:
         "progress": {
             "complete": [each.is_complete for each in store.disks],
             "is_converting": store.is_converting,
+            "recoveries": store.recoveries,
         },
     }
     if store.grown is not None:
@@ -164,6 +172,7 @@ def _decode(fields: Any) -> DiskRecord:
     )
     grown = _decode_layout(fields["layout"], len(disks)) if "layout" in fields else None
     changes = {"disks": disks, "is_converting": bool(progress["is_converting"]), "grown": grown}
+    changes["recoveries"] = tuple(map(int, fields.get("progress", {}).get("recoveries", ())))
     return DiskRecord(number, Store(**{**fields["store"], **changes}))
 
 
@@ -227,4 +236,9 @@ def merge_records(records: Sequence[DiskRecord], known: Store | None = None) -> 
         )
         for number in range(len(largest.disks))
     )
-    return replace(largest, disks=disks, is_converting=all(each.is_converting for each in stores))
+    return replace(
+        largest,
+        disks=disks,
+        is_converting=all(each.is_converting for each in stores),
+        recoveries=max((each.recoveries for each in stores), key=len),
+    )

@@ -1,6 +1,8 @@
 """The procedures that only a machine has, each with a second failure where one can occur."""
 
 import itertools
+import os
+import signal
 
 import pytest
 from botocore.exceptions import ClientError
@@ -141,6 +143,74 @@ def test_a_working_disk_is_replaced_while_both_are_attached(tmp_path, stack, num
     old.pull()
     machine.disks[2].pull()
     machine.verify()
+
+
+def test_a_disk_may_die_as_the_replacement_of_a_working_disk_begins(tmp_path, stack):
+    machine = Machine(tmp_path, stack).populate()
+    (new,) = _add_disks(machine, 1)
+    machine.restart()
+    (new.path / "replace").write_text(str(machine.disks[1].path))
+    log = machine.entry.log_path
+    wait_until(lambda: "replaces a working disk" in log.read_text(), "it begins", WAIT_S, 0.01)
+
+    machine.disks[2].pull()
+
+    machine.write(3)
+    machine.verify()
+
+
+@needs_mounts
+def test_a_disk_that_is_too_small_replaces_no_working_disk(tmp_path, stack):
+    machine = Machine(tmp_path, stack).populate()
+    small = Disk(tmp_path / "small", stack, size_mib=8)
+    machine.list_directories(small.path)
+    (small.path / "replace").write_text(str(machine.disks[0].path))
+
+    machine.restart()
+
+    _await_log(machine, "it is too small to replace")
+
+
+def test_a_later_recovery_keeps_the_new_writes_and_the_disks_that_an_earlier_one_lacked(
+    tmp_path, stack
+):
+    machine = Machine(tmp_path, stack).populate()
+    kept, lost = dict(machine.sizes), machine.disks[:2]
+    machine.disks[2].pull()
+    _await_states(machine, data3="failed")
+    machine.write(30)
+    machine.entry.kill()
+    for disk in lost:
+        disk.pull()
+    machine.disks[2].plug()
+    machine.recover()
+    machine.sizes = kept
+    machine.retry(lambda: machine.put(machine.client(), "after the recovery", 1000))
+    machine.await_healthy()
+    for number, disk in enumerate(lost):
+        disk.plug(tmp_path / f"old{number}")
+        machine.list_directories(disk.path)
+    machine.restart()
+    _await_states(machine, old0="old", old1="old", data1="ok")
+    for disk in machine.disks[:2]:
+        disk.pull()
+
+    machine.recover()
+
+    assert "An earlier recovery lacked" in machine.preview
+    machine.verify()
+
+
+@needs_mounts
+def test_a_converted_machine_writes_nothing_below_its_first_mount_point(tmp_path, stack):
+    machine = Machine(tmp_path, stack, count=3, is_converted=True).populate()
+    os.kill(machine.entry.pid, signal.SIGSTOP)  # The supervisor has not checked the disks yet.
+    machine.disks[0].pull()
+    _await_log(machine, "Is the disk mounted?")
+    os.kill(machine.entry.pid, signal.SIGCONT)
+
+    _await_log(machine, "no disk is mounted there")
+    assert list(machine.disks[0].path.iterdir()) == []
 
 
 def test_an_old_disk_saves_the_data_when_another_disk_dies_during_the_rebuild(tmp_path, stack):

@@ -15,7 +15,7 @@ _SIZE_BYTES = 4 * 1024 * 1024
 def test_a_full_store_serves_reads_and_deletes_and_then_accepts_writes(mode, tmp_path, stack):
     if not can_mount():
         pytest.skip("only root mounts")
-    deployment = MODES[mode](tmp_path, stack, size_mib=192).populate()
+    deployment = MODES[mode](tmp_path, stack, size_mib=320).populate()
     client, numbers, errors = deployment.client(), itertools.count(), []
 
     def is_full():

@@ -101,6 +101,11 @@ def _describe_disk(plan: RecoveryPlan, path: Path) -> str:
 
 def _summary(plan: RecoveryPlan) -> list[str]:
     lines = [f"The store continues with the metadata in {plan.chosen.directory}."]
+    if diverged := dict.fromkeys(each.disk for each in plan.copies if each.has_diverged):
+        lines.append(
+            f"An earlier recovery lacked {format_paths(diverged)}, which may have writes that the "
+            "store does not have. Those writes cannot be merged, and stay on those disks."
+        )
     if plan.lost_count:
         lines.append(
             f"{plan.lost_count:,} of {plan.blob_count:,} blobs have too few fragments on these "

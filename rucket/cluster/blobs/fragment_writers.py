@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.blob_streams import TransferBudget
     from rucket.ports.disk import Buffer
-    from rucket.ports.replicas import ReplicaStore, ReplicaUpload
+    from rucket.ports.replicas import BlobPeer, ReplicaStore, ReplicaUpload
     from rucket.ports.threads import Threads
 
 RUN_SIZE_BYTES: Final = 1024 * 1024
@@ -76,6 +76,7 @@ class FragmentWriters(BlobWriter):
         self._local_writers: dict[int, BlobWriter] = {}
         self._uploads: dict[int, ReplicaUpload] = {}
         self._needed_count = 0
+        self._peers: Sequence[BlobPeer] = ()
         self._quorum: WriteQuorum
         self._is_finished = False
 
@@ -86,7 +87,7 @@ class FragmentWriters(BlobWriter):
             StorageFullError, DeviceError: The local fragment cannot be written.
         """
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
-        self._needed_count = needed_count
+        self._needed_count, self._peers = needed_count, members.peers
         if members.local_name in holders:
             number = holders.index(members.local_name)
             self._local_writers[number] = self._local.create_replica(self._id, size_bytes)
@@ -136,7 +137,13 @@ class FragmentWriters(BlobWriter):
         elif self._unsent_bytes >= RUN_SIZE_BYTES:
             self._send(RUN_SIZE_BYTES)
         if self._quorum.is_impossible:
-            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
+            raise self._quorum_error()
+
+    def _quorum_error(self) -> WriteQuorumError:
+        spaces = [peer.space_bytes for peer in self._peers if not peer.is_unreachable]
+        lacks_space = min([*spaces, self._local.replica_space_bytes()]) <= self._size_bytes
+        count = self._coder.profile.fragment_count
+        return WriteQuorumError(self._needed_count, count, lacks_space=lacks_space)
 
     def _may_collect(self) -> bool:
         """Reserves memory for the runs that are being collected and the runs in transit."""
@@ -189,7 +196,7 @@ class FragmentWriters(BlobWriter):
         if not self._quorum.wait():
             self._quorum.abort()
             removal.remove_unpublished(self._local, [self._id])
-            raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
+            raise self._quorum_error()
         self._is_finished = True
         self._release_memory()
         return self._id
@@ -227,7 +234,7 @@ class SlotWriters(FragmentWriters):
             survives_node: Whether the write must survive the loss of any node (`SlotQuorum`).
         """
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
-        self._needed_count, self._slots = needed_count, holders
+        self._needed_count, self._peers, self._slots = needed_count, members.peers, holders
         peers = {
             number: peer
             for number, slot in enumerate(holders)
@@ -244,7 +251,7 @@ class SlotWriters(FragmentWriters):
         self._quorum = quorum
         if quorum.is_impossible:
             self.abort()
-            raise WriteQuorumError(needed_count, self._coder.profile.fragment_count)
+            raise self._quorum_error()
         for number, peer in peers.items():
             file_id, slot = file_in(holders[number], self._id), holders[number]
             on_done, may_skip = quorum.callback_for(peer, slot), quorum.may_skip(peer)

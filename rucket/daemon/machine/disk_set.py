@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from rucket.cluster.rewrite_plan import describe_shortage, plan_rewrite
 from rucket.config.parity import paths_on_shared_disks
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
 from rucket.datadir.disk_adoption import (
@@ -20,6 +21,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.disk.physical_disks import is_container_layer
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger
+from rucket.store.space_budget import Purpose
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -31,9 +33,14 @@ if TYPE_CHECKING:
 OLD_REASON: Final = "it has been replaced, but may still be needed. Keep it attached"
 RETIRED_REASON: Final = "it has been replaced, and the store is complete. You can erase it"
 
+_DIVERGED_REASON: Final = (
+    "the store was recovered without it, so it may have writes that the store lacks. Keep it "
+    "unless you have accepted that loss"
+)
 _SPARE_REASON: Final = (
     "it is empty, and the store already has all of its disks. To add it, set machine.grow_to to "
-    "the new number of disks, run the server's command with --check, and restart the server"
+    "the new number of disks, run the server's command with --check, and restart the server. To "
+    f"let it replace a disk, write that disk's path into its file `{CONFIRMATION_NAME}`"
 )
 
 _log = get_logger(__name__)
@@ -97,6 +104,7 @@ class DiskSet:
             self.store,
             disks=merged.disks[: len(self.store.disks)],
             is_converting=merged.is_converting,
+            recoveries=merged.recoveries,
         )
         # A disk that is in use must not lose its place to a copy.
         ordered = sorted(states, key=lambda path: path not in self.working.values())
@@ -109,8 +117,11 @@ class DiskSet:
         for path in sorted(states, key=lambda each: str(each) not in known):
             if states[path].is_empty:
                 self.problems[path] = self._plan_replacement(path, states[path])
-        if self.is_complete:
-            self.problems |= dict.fromkeys(self.old, RETIRED_REASON)
+        for path, record in self.old.items():
+            if record.has_missed_recovery(self.store):
+                self.problems[path] = _DIVERGED_REASON
+            elif self.is_complete:
+                self.problems[path] = RETIRED_REASON
 
     def _assign(self, path: Path, state: DiskState) -> str:
         record = state.record
@@ -159,9 +170,7 @@ class DiskSet:
                     f"its file `{CONFIRMATION_NAME}` contains {name[:200]!r}, which is not the "
                     "path of a disk of this store. Correct the file, or empty it"
                 )
-            if named[0] in missing or (self.is_complete and not self.replacements):
-                return named[0]
-            return f"it is empty, and will replace {name} once the store is complete"
+            return named[0] if named[0] in missing else self._working_disk(named[0], state)
         if not missing:
             return _SPARE_REASON
         return min(
@@ -171,6 +180,25 @@ class DiskSet:
                 known[each].path != str(path),
             ),
         )
+
+    def _working_disk(self, number: int, successor: DiskState) -> int | str:
+        """Returns the number of a working disk if it can be replaced now, or else the reason."""
+        store, path = self.store, self.working[number]
+        old, new = self.states[path].space, successor.space
+        if old and new and not self.assumes_separate_disks:
+            # A disk of the same size always fits, however full the old disk is.
+            added = (
+                {"it": old.capacity_bytes - old.free_bytes}
+                if new.capacity_bytes < old.capacity_bytes
+                else {}
+            )
+            if shortage := describe_shortage(plan_rewrite({"it": new}, {}, added, 0, Purpose.DATA)):
+                return f"it is too small to replace {path}, because {shortage}"
+        others = (each for position, each in enumerate(store.disks) if position != number)
+        is_rest_complete = all(each.is_complete for each in others) and not store.is_converting
+        if self.has_all_disks and is_rest_complete and not self.replacements:
+            return number
+        return f"it is empty, and will replace {path} once the other disks are complete"
 
     def _obstacle(self, path: Path, state: DiskState, predecessor: KnownDisk) -> str:
         disk, resolved = OsDisk(), os.path.realpath(path)
@@ -214,7 +242,9 @@ class DiskSet:
             if (previous := self.working.get(number)) is not None:
                 self.old[previous] = DiskRecord(number, self.store)
             self.store, self.working[number] = store, path
-            self.problems |= dict.fromkeys(self.old, OLD_REASON)
+            for each in self.old:
+                if self.problems.get(each, RETIRED_REASON) == RETIRED_REASON:
+                    self.problems[each] = OLD_REASON
             del self.problems[path]
             self._reported.pop(path, None)
             if previous is not None:

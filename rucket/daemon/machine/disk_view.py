@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.config.parity import paths_on_shared_disks
+from rucket.daemon.machine.disk_set import RETIRED_REASON
 from rucket.disk.physical_disks import is_container_layer
 from rucket.ports.machine import DiskStatus, MachineDisk, MachineView
-from rucket.store.blobs.node_blobs import REPLICA_HEADROOM_BYTES
-from rucket.store.space_budget import Purpose
+from rucket.store.blobs.node_blobs import PART_SIZE_BYTES, replica_space_bytes
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -77,9 +77,11 @@ class DiskViews:
         space, status, reason = disks.states[path].space, DiskStatus.OK, ""
         free_bytes = 0 if space is None else space.free_bytes
         used_bytes = 0 if space is None else space.capacity_bytes - free_bytes
-        if space and not (space.allows(Purpose.DATA) and free_bytes >= REPLICA_HEADROOM_BYTES):
+        if space and replica_space_bytes(free_bytes, space.capacity_bytes) < PART_SIZE_BYTES:
             status = DiskStatus.FULL
-            reason = "It accepts no more data. Delete objects or other files, or add disks."
+            reason = (
+                "It has no space for more objects. Delete objects or other files, or add disks."
+            )
         elif path in self._shared:
             status = DiskStatus.SHARED
             reason = "It shares a disk with another directory. Replace it with a separate disk."
@@ -91,7 +93,9 @@ class DiskViews:
     def _other(self, path: Path) -> MachineDisk:
         disks, status = self._disks, DiskStatus.UNUSED
         if path in disks.old:
-            status = DiskStatus.RETIRED if disks.is_complete else DiskStatus.OLD
+            status = (
+                DiskStatus.RETIRED if disks.problems[path] == RETIRED_REASON else DiskStatus.OLD
+            )
         space = disks.states[path].space
         free_bytes = 0 if space is None else space.free_bytes
         used_bytes = 0 if space is None else space.capacity_bytes - free_bytes

@@ -126,7 +126,11 @@ class Rebuilding:
             # A slow disk keeps its previous state, which is no second observation.
             if disks.states[path] is not state
             and confirmed_s >= max(seen_s, self._changed_s) + SETTLING_S
-            and (are_complete or number not in disks.working)
+            and (
+                are_complete
+                or number not in disks.working
+                or not disks.store.disks[number].is_complete
+            )
         ]
         if ready:
             self._copied.clear()
@@ -146,4 +150,4 @@ class Rebuilding:
             complete = tuple(replace(each, is_complete=True) for each in store.disks)
             self._disks.store = replace(store, disks=complete)
             self._copied.clear()
-            _log.warning("the store is complete again. You can erase the disks that were replaced")
+            _log.warning("the store is complete again")

@@ -45,6 +45,7 @@ class MetadataCopy:
         directory: the data directory, or an archive in it.
         failure: why the copy cannot be used.
         is_standalone: whether an earlier recovery has already chosen this copy.
+        has_diverged: whether the store has moved on since a recovery that lacked this copy.
     """
 
     disk: Path
@@ -55,6 +56,7 @@ class MetadataCopy:
     last_term: int = 0
     failure: str = ""
     is_standalone: bool = False
+    has_diverged: bool = False
 
     @property
     def is_archive(self) -> bool:
@@ -105,9 +107,12 @@ def plan_recovery(
         )
     disks = DiskSet(store, assumes_separate_disks=assumes_separate_disks, is_recovering=True)
     disks.update(states)
-    has_majority, holders = disks.allows_quorum, _metadata_disks(disks)
+    is_rebuilt = all(store.disks[number].is_complete for number in disks.working)
+    has_majority, holders = disks.allows_quorum and is_rebuilt, _metadata_disks(disks)
     copies = tuple(each for path, record in holders.items() for each in _copies(path, record))
+    copies = _mark_diverged(copies, disks)
     chosen = _choose(copies, disks)
+    store = replace(store, recoveries=(*store.recoveries, chosen.command_count))
     reinstated: dict[Path, int] = {}
     ordered = sorted(holders, key=lambda it: (it != chosen.disk, -holders[it].generation))
     for path in (each for each in ordered if each in disks.old):
@@ -139,6 +144,7 @@ def recover(plan: RecoveryPlan) -> None:
         )
     for path, number in plan.reinstated.items():
         write_record(path, DiskRecord(number, store))
+    disks.save_records()
     for directory in _node_directories(disks):
         if directory.root != str(chosen.data_dir):
             _set_metadata_aside(directory)
@@ -208,9 +214,19 @@ def _copies(path: Path, record: DiskRecord) -> Iterator[MetadataCopy]:
             yield replace(copy, failure=str(error))
 
 
+def _mark_diverged(copies: tuple[MetadataCopy, ...], disks: DiskSet) -> tuple[MetadataCopy, ...]:
+    """Marks the copies whose commands cannot be compared with those of the store any more."""
+    store = disks.store
+    earlier = {path for path, record in disks.old.items() if record.has_missed_recovery(store)}
+    live = (it for it in copies if not (it.disk in earlier or it.is_archive or it.is_standalone))
+    if not earlier or all(each.command_count <= store.recoveries[-1] for each in live):
+        return copies
+    return tuple(replace(each, has_diverged=each.disk in earlier) for each in copies)
+
+
 def _choose(copies: tuple[MetadataCopy, ...], disks: DiskSet) -> MetadataCopy:
     """Returns a copy with every committed command and, as in Raft, the newest other entries."""
-    usable = [each for each in copies if each.command_count]
+    usable = [each for each in copies if each.command_count and not each.has_diverged]
     if not usable:
         failures = "".join(f" {each.directory}: {each.failure}." for each in copies if each.failure)
         raise DataDirectoryError(

@@ -16,9 +16,9 @@ from rucket.datadir.machine_disks import (
     format_paths,
     inspect_disk,
 )
-from rucket.datadir.machine_records import DATA_NAME
+from rucket.datadir.machine_records import DATA_NAME, RECORD_NAME
 from rucket.datadir.member_registry import MemberRegistry
-from rucket.disk.os_disk import OsDisk
+from rucket.disk.os_disk import OsDisk, require_marker
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemClock
 
@@ -49,6 +49,8 @@ def with_running_node(settings: Settings) -> Settings:
                 continue
             directory = DataDirectory(str(plan.data_dir), OsDisk())
             if peers := MemberRegistry(directory.disk, directory.members).read():
+                for device in plan.devices:
+                    require_marker(device.parent / RECORD_NAME)
                 return node_settings(settings, store, plan, peers, settings.metrics_address)
     raise ConfigurationError(
         f"no server is running on the disks {format_paths(paths)}. Start the server, and wait "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import ExitStack
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rucket.daemon.clock_watch import start_guard, trusted_time_file
@@ -11,10 +12,10 @@ from rucket.daemon.machine.addresses import reserve_addresses, reserve_shared
 from rucket.daemon.machine.creation import plan_store
 from rucket.daemon.machine.disk_set import DiskSet
 from rucket.daemon.machine.growth import begin_growth, find_growth
-from rucket.daemon.machine.node_settings import node_settings, plan_node
+from rucket.daemon.machine.node_settings import memory_share, node_settings, plan_node
 from rucket.daemon.machine.recovery import is_recovered
 from rucket.daemon.machine.supervisor import MachineSupervisor
-from rucket.daemon.preflight import check_addresses
+from rucket.daemon.preflight import check_addresses, warn_about_memory
 from rucket.daemon.process import prepare_children
 from rucket.daemon.process_control import raise_open_files_limit, use_one_arena
 from rucket.daemon.server import exit_on_signals
@@ -77,8 +78,12 @@ def run_machine(settings: Settings, on_ready: Callable[[], None]) -> ExitCode:
             if not _is_running(disks.store, disks.working):
                 disks = _add_disks(settings, disks, survey)
             store = disks.store
+            warn_about_memory(memory_share(settings, store))
             _start_clock(disks)
-            stack.enter_context(reserve_shared(settings.server.bind_address))
+            server = settings.server
+            stack.enter_context(
+                reserve_shared(server.bind_address, is_dual_stack=server.dual_stack)
+            )
             layout = store.layout
             addresses = reserve_addresses(settings, layout.nodes, stack)
             console = [CONSOLE_MODULE] if settings.console.enabled else []
@@ -122,6 +127,7 @@ def check_machine_start(
         if not _preview_growth(settings, disks, preview):
             disks.report_changes()
         paths = disks.working
+    warn_about_memory(memory_share(settings, store))
     return _check_nodes(settings, store, paths)
 
 
@@ -179,6 +185,8 @@ def _add_disks(settings: Settings, disks: DiskSet, survey: DiskSurvey) -> DiskSe
     ]
     if not (added or disks.is_recovering):
         return disks
+    if disks.is_recovering and not disks.store.recoveries:  # by `rucket cluster recover`
+        disks.store = replace(disks.store, recoveries=(0,))
     disks.save_records()  # An interrupted growth may have reached only some of the old disks.
     disks.adopt(added)
     disks.save_records()

@@ -86,6 +86,8 @@ REPLICA_HEADROOM_BYTES: Final = 32 * 1024 * 1024
 and the index.
 """
 
+PART_SIZE_BYTES: Final = 8 * 1024 * 1024
+"""A disk that cannot take one part of an SDK's multipart upload counts as full."""
 
 _FREE_BYTES_UNKNOWN: Final = 1 << 40
 _LOCATIONS_MAX: Final = 16 * 1024
@@ -415,7 +417,8 @@ class NodeBlobs(Blobs):
         disks: dict[frozenset[str], dict[str, bool]] = {}
         for number, device in self._devices.items():
             if device.weight and not device.is_draining:
-                is_writable = self._has_space(number) and self._is_present(number)
+                has_space = self._has_space(number, None, PART_SIZE_BYTES)
+                is_writable = has_space and self._is_present(number)
                 writable = disks.setdefault(device.storage_classes, {})
                 writable[device.disk] = writable.get(device.disk, False) or is_writable
         # Placement does not know a blob's storage class, so the smallest group sets the limit.
@@ -424,10 +427,10 @@ class NodeBlobs(Blobs):
             min((sum(each.values()) for each in disks.values()), default=0),
         )
 
-    def _has_space(self, number: int, blob_id: BlobId | None = None) -> bool:
+    def _has_space(self, number: int, blob_id: BlobId | None = None, size_bytes: int = 0) -> bool:
         if self._refuses_writes(number) or self._is_unresponsive(number):
             return False
-        return self._fits_replica(number, blob_id, 0)
+        return self._fits_replica(number, blob_id, size_bytes)
 
     def _fits_replica(self, number: int, blob_id: BlobId | None, size_bytes: int) -> bool:
         free_bytes = self._cached_free_bytes(number)

@@ -4,8 +4,8 @@ NOT_OFFERED = frozenset(
     """
     CreateBucketMetadataConfiguration CreateBucketMetadataTableConfiguration CreateSession
     DeleteBucketMetadataConfiguration DeleteBucketMetadataTableConfiguration DeleteObjectAnnotation
-    GetBucketAbac GetBucketMetadataConfiguration GetBucketMetadataTableConfiguration
-    GetObjectAnnotation GetObjectTorrent ListDirectoryBuckets ListObjectAnnotations PutBucketAbac
+    GetBucketMetadataConfiguration GetBucketMetadataTableConfiguration
+    GetObjectAnnotation GetObjectTorrent ListDirectoryBuckets
     PutBucketAccelerateConfiguration PutBucketAnalyticsConfiguration PutBucketEncryption
     PutBucketIntelligentTieringConfiguration PutBucketInventoryConfiguration
     PutBucketMetricsConfiguration PutObjectAnnotation

@@ -22,7 +22,7 @@ OBJECT_ACTIONS = frozenset(
     ObjectOwnerOverrideToBucketOwner PutObject PutObjectAcl PutObjectAnnotation PutObjectLegalHold
     PutObjectRetention PutObjectTagging PutObjectVersionAcl PutObjectVersionAnnotation
     PutObjectVersionTagging ReplicateDelete ReplicateObject ReplicateTags RestoreObject
-    UpdateObjectEncryption
+    ListObjectAnnotations UpdateObjectEncryption
     """.split()
 )
 """Actions on ``bucket/key``."""

@@ -38,7 +38,7 @@ PROVIDED_KEYS: Final = _keys(
     x-amz-grant-write-acp x-amz-metadata-directive x-amz-object-ownership
     x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id
     x-amz-server-side-encryption-customer-algorithm x-amz-storage-class
-    x-amz-website-redirect-location
+    x-amz-bucket-namespace x-amz-website-redirect-location
     """,
 )
 """The supported condition keys, in lowercase. Rucket sets them in the same situations as AWS."""
@@ -60,7 +60,7 @@ ABSENT_KEYS: Final = _keys(
     existingjoboperation existingjobpriority inventoryaccessibleoptionalfields
     isreplicationpauserequest jobsuspendedcause logtype max-annotation-results
     object-lock-event-hold object-lock-event-hold-duration-days requestjoboperation
-    requestjobpriority resourcearnbeingauthorized x-amz-bucket-namespace
+    requestjobpriority resourcearnbeingauthorized
     x-amz-object-annotation-directive x-amz-object-if-match
     """,
 )

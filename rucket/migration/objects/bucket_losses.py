@@ -55,7 +55,7 @@ _SETTINGS: Final = (
     _Setting("notification", rb"<EventBridge", "EventBridge events", is_available=False),
     _Setting("requestPayment", rb">Requester<", "Requester Pays", is_available=False),
     _Setting("accelerate", rb">Enabled<", "transfer acceleration", is_available=False),
-    _Setting("abac", rb">Enabled<", "attribute-based access control", is_available=False),
+    _Setting("abac", rb">Enabled<", "attribute-based access control"),
     _Setting("inventory", rb"<Id>", "inventories", is_available=False),
     _Setting("analytics", rb"<Id>", "analytics", is_available=False),
     _Setting("metrics", rb"<Id>", "request metrics", is_available=False),

@@ -103,6 +103,30 @@ class Tagging(Configuration, frozen=True):
     tag_set: TagSet = TagSet()
 
 
+class BucketTagging(Tagging, frozen=True):
+    """A bucket's tags as they are stored, with the switch that decides whether policies see them.
+
+    Both are one document, so that regions order a change of the switch like a change of the tags.
+
+    Attributes:
+        abac: The status that PutBucketAbac has set. Without a status, policies see the tags, as
+            they did before the switch existed.
+    """
+
+    abac: Literal["", "Enabled", "Disabled"] = ""
+
+
+class AbacStatus(Configuration, frozen=True):
+    """Whether attribute-based access control lets policies see a bucket's tags."""
+
+    status: Literal["Enabled", "Disabled"]
+
+
+def bucket_tagging(bucket: BucketInfo) -> BucketTagging:
+    """Returns a bucket's tags and its switch for attribute-based access control."""
+    return find_configuration(bucket, TAGGING, BucketTagging) or BucketTagging()
+
+
 class CorsRule(Configuration, frozen=True):
     """Specifies the cross-origin requests that are allowed from a set of origins."""
 

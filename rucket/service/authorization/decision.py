@@ -41,10 +41,9 @@ from rucket.model.buckets.configurations import (
     OWNERSHIP,
     POLICY,
     PUBLIC_ACCESS_BLOCK,
-    TAGGING,
     OwnershipControls,
     PublicAccessBlock,
-    Tagging,
+    bucket_tagging,
     find_configuration,
 )
 from rucket.model.errors import AccessDenied
@@ -336,8 +335,8 @@ class _ResourceContext(msgspec.Struct):
         elif name in _RESOURCE_ACCOUNT:
             value = self._owner_account()
         elif name.startswith(BUCKET_TAGS):
-            tagging = find_configuration(self.bucket, TAGGING, Tagging)
-            tags = () if tagging is None else tagging.tag_set.tag
+            tagging = bucket_tagging(self.bucket)
+            tags = () if tagging.abac == "Disabled" else tagging.tag_set.tag
             wanted = name.partition("/")[2]
             return [tag.value for tag in tags if tag.key.lower() == wanted] or None
         else:

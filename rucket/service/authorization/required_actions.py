@@ -27,10 +27,10 @@ class Enforcement(enum.Enum):
     REQUIRED = enum.auto()
     """The request is refused."""
     ATTRIBUTE = enum.auto()
-    """The request is refused if a policy denies the action, or if the requester's own policies do
-    not allow it.
+    """The request is refused, with two exceptions in which the bucket need not grant the action.
 
-    A requester who may create the object needs no separate grant from the bucket.
+    One is a requester whom the bucket's ACL lets write, because no ACL can grant such an action.
+    The other is a grant that names only the bucket's owner.
     """
     READS_TARGET = enum.auto()
     """The request is refused. The action is checked on the object that the request replaces or
@@ -187,6 +187,7 @@ _ACTIONS: Final = """
     DeleteObjectTagging                 DeleteObjectTagging     DeleteObjectVersionTagging
     DeletePublicAccessBlock             PutBucketPublicAccessBlock
     GetBucketAccelerateConfiguration    GetAccelerateConfiguration
+    GetBucketAbac                       GetBucketAbac
     GetBucketAcl                        GetBucketAcl
     GetBucketCors                       GetBucketCORS
     GetBucketEncryption                 GetEncryptionConfiguration
@@ -215,12 +216,14 @@ _ACTIONS: Final = """
     ListBuckets                         ListAllMyBuckets
     ListMultipartUploads                ListBucketMultipartUploads
     ListNotificationTargets             GetBucketNotification
+    ListObjectAnnotations               ListObjectAnnotations
     ListObjects                         ListBucket
     ListObjectsV2                       ListBucket
     ListObjectVersions                  ListBucketVersions
     ListParts                           ListMultipartUploadParts
     ListTagsForResource                 ListTagsForResource
     PostObject                          PutObject
+    PutBucketAbac                       PutBucketAbac
     PutBucketAccelerateConfiguration    PutAccelerateConfiguration
     PutBucketAcl                        PutBucketAcl
     PutBucketCors                       PutBucketCORS

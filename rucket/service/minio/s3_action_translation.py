@@ -40,6 +40,7 @@ Any one of them is sufficient. By default, an action permits only itself.
 _GUARDED_BY: Final = _table(
     DeleteBucketWebsite="PutBucketPolicy",
     ListTagsForResource="GetBucketTagging",
+    PutBucketAbac="PutBucketPolicy",
     PutBucketAcl="PutBucketPolicy",
     PutBucketLogging="PutBucketPolicy",
     PutBucketOwnershipControls="PutBucketPolicy",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
@@ -13,6 +13,10 @@ from rucket.model.buckets.configurations import (
     OBJECT_LOCK,
     OWNERSHIP,
     TAGGING,
+    BucketTagging,
+    Tag,
+    TagSet,
+    bucket_tagging,
     encode_configuration,
 )
 from rucket.model.errors import (
@@ -273,6 +277,27 @@ async def delete_configuration(context: ServiceContext, bucket: BucketInfo, name
         await put_configuration(context, bucket, name, None)
 
 
+async def change_tagging(
+    context: ServiceContext,
+    bucket: BucketInfo,
+    *,
+    tags: tuple[Tag, ...] | None = None,
+    abac: Literal["", "Enabled", "Disabled"] = "",
+) -> None:
+    """Changes a bucket's tags or its attribute-based access control, and keeps the other.
+
+    Raises:
+        NoSuchBucket, InvalidBucketState: See `put_configuration`.
+    """
+    current = bucket_tagging(bucket)
+    tag_set = current.tag_set if tags is None else TagSet(tag=tags)
+    changed = BucketTagging(tag_set=tag_set, abac=abac or current.abac)
+    if changed == BucketTagging():
+        await delete_configuration(context, bucket, TAGGING)
+    else:
+        await put_configuration(context, bucket, TAGGING, encode_configuration(changed))
+
+
 async def put_versioning(context: ServiceContext, bucket: BucketInfo, versioning: str) -> None:
     """Enables or suspends versioning on a bucket. Durable on return.
 
@@ -295,12 +320,14 @@ def location_constraint_of(context: ServiceContext, bucket: BucketInfo) -> str:
     This is the location given at creation, or else the region. As in S3, us-east-1 is reported as
     an empty string.
     """
-    if bucket.location:
-        return bucket.location
-    region = context.settings.region
-    if context.settings.other_regions:
-        region = bucket.home_region or region
-    return "" if region == _DEFAULT_REGION else region
+    region = region_of(context, bucket)
+    return "" if region == _DEFAULT_REGION and not bucket.location else region
+
+
+def region_of(context: ServiceContext, bucket: BucketInfo) -> str:
+    """Returns the region that GetBucketLocation and ListBuckets report for a bucket."""
+    home_region = bucket.home_region if context.settings.other_regions else ""
+    return bucket.location or home_region or context.settings.region
 
 
 async def list_buckets(
@@ -318,8 +345,6 @@ async def list_buckets(
     Only names greater than `after` are returned. An empty string disables the respective filter.
     The caller has authorized the request.
     """
-    if region not in ("", context.settings.region):
-        return BucketPage([], None)
     owned = owner_prefix(requester.canonical_id)
     stop = prefix_end(owned + prefix.encode())
     start = owned + max(prefix.encode(), after.encode() + b"\0" if after else b"")
@@ -329,7 +354,8 @@ async def list_buckets(
             rows = snapshot.scan(Table.BUCKETS_BY_OWNER, start, stop, BUCKETS_PER_SLICE)
             names = [row_key[len(owned) :].decode() for row_key, _ in rows]
             found = [bucket for name in names if (bucket := find_bucket(snapshot, name))]
-        buckets += filter(is_visible, found)
+        in_region = (each for each in found if region in ("", region_of(context, each)))
+        buckets += filter(is_visible, in_region)
         if len(buckets) > limit:
             return BucketPage(buckets[:limit], buckets[limit - 1].name)
         if len(rows) < BUCKETS_PER_SLICE:

@@ -6,7 +6,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.buckets.configurations import OBJECT_LOCK, TAGGING, find_configuration
+from rucket.model.buckets.configurations import OBJECT_LOCK, bucket_tagging, find_configuration
 from rucket.model.buckets.quotas import QUOTA, BucketQuota
 from rucket.model.buckets.replication import REPLICATION
 from rucket.model.errors import InvalidArgument, OperationNotImplemented
@@ -124,7 +124,9 @@ def _describe(call: AdminCall, bucket: BucketInfo) -> dict[str, object]:
             "versioningSuspended": versioning not in ("", VERSIONING_ENABLED),
             "locking": OBJECT_LOCK in documents and allows("s3:GetBucketObjectLockConfiguration"),
             "replication": REPLICATION in documents and allows("s3:GetReplicationConfiguration"),
-            "tags": _HAS_TAGS if TAGGING in documents and allows("s3:GetBucketTagging") else None,
+            "tags": _HAS_TAGS
+            if bucket_tagging(bucket).tag_set.tag and allows("s3:GetBucketTagging")
+            else None,
             "quota": quota,
         },
     }

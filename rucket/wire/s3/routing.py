@@ -55,6 +55,7 @@ from rucket.wire.s3.operations.multipart_uploads import (
     upload_part,
     upload_part_copy,
 )
+from rucket.wire.s3.operations.object_annotations import list_object_annotations
 from rucket.wire.s3.operations.object_lock import (
     get_object_legal_hold,
     get_object_retention,
@@ -135,6 +136,7 @@ _TABLE: dict[tuple[Level, str], dict[str, Route]] = {
         "uploadId": Route("ListParts", list_parts),
         "acl": Route("GetObjectAcl", get_object_acl),
         "attributes": Route("GetObjectAttributes", get_object_attributes),
+        "annotation": Route("ListObjectAnnotations", list_object_annotations),
         "legal-hold": Route("GetObjectLegalHold", get_object_legal_hold),
         "retention": Route("GetObjectRetention", get_object_retention),
         "tagging": Route("GetObjectTagging", get_object_tagging),
@@ -223,7 +225,7 @@ _PARAMETERS = _words(
     AWSAccessKeyId Expires Signature content-md5 content-type x-id
     bucket-region continuation-token delimiter encoding-type fetch-owner id key-marker marker
     max-buckets max-keys max-parts max-uploads part-number-marker partNumber prefix start-after
-    tagKeys upload-id-marker version-id-marker versionId
+    annotation-prefix max-annotation-results tagKeys upload-id-marker version-id-marker versionId
     response-cache-control response-content-disposition response-content-encoding
     response-content-language response-content-type response-expires
     """
@@ -254,6 +256,8 @@ def find_route(
     subresource = _subresource(level, method, query) if query else _PLAIN
     routes = _TABLE.get((level, method), {})
     route = routes.get(subresource)
+    if subresource == "annotation" and "annotationName" in query:
+        route = None  # GetObjectAnnotation
     if subresource and "id" in query:
         route = routes.get(f"{subresource}&id", route)
     if route is None:

@@ -39,6 +39,13 @@ from rucket.wire.s3.operations.bucket_replication import (
     get_bucket_replication,
     put_bucket_replication,
 )
+from rucket.wire.s3.operations.bucket_tagging import (
+    delete_bucket_tagging,
+    get_bucket_abac,
+    get_bucket_tagging,
+    put_bucket_abac,
+    put_bucket_tagging,
+)
 from rucket.wire.s3.operations.bucket_versioning import get_bucket_versioning, put_bucket_versioning
 from rucket.wire.s3.protocol.operation import Route
 from rucket.wire.s3.validation import configuration_checks as checks
@@ -129,15 +136,6 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         matches=_is_paid_by_owner,
         content="<Payer>BucketOwner</Payer>",
     ),
-    "tagging": BucketDocument(
-        operation="BucketTagging",
-        name=kinds.TAGGING,
-        kind=kinds.Tagging,
-        root="Tagging",
-        check=checks.check_tagging,
-        not_found_error=errors.NoSuchTagSet,
-        put_status=204,
-    ),
     "website": BucketDocument(
         operation="BucketWebsite",
         name=kinds.WEBSITE,
@@ -150,6 +148,8 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
 
 READ_ROUTES = {
     **{name: Route(f"Get{each.operation}", each.get) for name, each in _DOCUMENTS.items()},
+    "abac": Route("GetBucketAbac", get_bucket_abac),
+    "tagging": Route("GetBucketTagging", get_bucket_tagging),
     "encryption": Route("GetBucketEncryption", get_bucket_encryption),
     "lifecycle": Route("GetBucketLifecycleConfiguration", get_bucket_lifecycle),
     "notification": Route("GetBucketNotificationConfiguration", get_bucket_notification),
@@ -179,6 +179,8 @@ READ_ROUTES = {
 
 WRITE_ROUTES = {
     **{name: Route(f"Put{each.operation}", each.put) for name, each in _DOCUMENTS.items()},
+    "abac": Route("PutBucketAbac", put_bucket_abac),
+    "tagging": Route("PutBucketTagging", put_bucket_tagging),
     "encryption": Route("PutBucketEncryption", put_bucket_encryption),
     "lifecycle": Route("PutBucketLifecycleConfiguration", put_bucket_lifecycle),
     "notification": Route("PutBucketNotificationConfiguration", put_bucket_notification),
@@ -199,6 +201,7 @@ DELETE_ROUTES = (
     | {
         "encryption": Route("DeleteBucketEncryption", delete_bucket_encryption),
         "policy": Route("DeleteBucketPolicy", delete_bucket_policy),
+        "tagging": Route("DeleteBucketTagging", delete_bucket_tagging),
     }
     | {
         subresource: Route(f"Delete{operation}", delete_configuration(f"Delete{operation}", name))
@@ -208,7 +211,6 @@ DELETE_ROUTES = (
             ("ownershipControls", "BucketOwnershipControls", kinds.OWNERSHIP),
             ("publicAccessBlock", "PublicAccessBlock", kinds.PUBLIC_ACCESS_BLOCK),
             ("replication", "BucketReplication", REPLICATION),
-            ("tagging", "BucketTagging", kinds.TAGGING),
             ("website", "BucketWebsite", kinds.WEBSITE),
         )
     }

@@ -48,11 +48,20 @@ def document(root: str, *contents: str, namespace: str = NAMESPACE) -> bytes:
     return "".join([start, *contents, f"</{root}>"]).encode()
 
 
+def write_empty_annotations(bucket: str, key: str) -> bytes:
+    """Renders the ListObjectAnnotations response for an object without annotations."""
+    return document(
+        "ListObjectAnnotationsOutput",
+        f"<Annotations></Annotations><Bucket>{escape(bucket)}</Bucket><Key>{escape(key)}</Key>"
+        "<AnnotationCount>0</AnnotationCount>",
+    )
+
+
 def write_list_all_my_buckets(
     owner_id: str,
     owner_name: str,
     buckets: Iterable[BucketInfo],
-    region: str,
+    region_of: Callable[[BucketInfo], str],
     prefix: str | None = None,
     next_token: str | None = None,
 ) -> bytes:
@@ -60,7 +69,7 @@ def write_list_all_my_buckets(
     entries = "".join(
         f"<Bucket><Name>{escape(bucket.name)}</Name>"
         f"<CreationDate>{format_iso8601(physical_ms_of(bucket.created_hlc))}</CreationDate>"
-        f"{_element_if_nonempty('BucketRegion', region)}"
+        f"{_element_if_nonempty('BucketRegion', region_of(bucket))}"
         f"<BucketArn>{BUCKET_ARN_PREFIX}{escape(bucket.name)}</BucketArn></Bucket>"
         for bucket in buckets
     )

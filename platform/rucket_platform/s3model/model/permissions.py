@@ -72,7 +72,7 @@ class _Need(NamedTuple):
 
     Attributes:
         is_certain: Whether AWS is known to require the action.
-        is_attribute: Whether only a Deny statement certainly keeps a writer from the action.
+        is_attribute: Whether a writer whom the bucket's ACL admits may not need the action.
     """
 
     action: str
@@ -204,7 +204,10 @@ def _decide(need: _Need, exchange: Exchange) -> Decision:
     if is_foreign and need.action not in {"PutObject", "DeleteObject", "DeleteObjectVersion"}:
         return _OPEN
     decision = _by_grants(need, exchange, results["Allow"]) if caller else _ALLOWED
-    is_unsure = None in results["Deny"] if decision.is_allowed else need.is_attribute
+    is_waived = need.is_attribute and (
+        _by_acl(need._replace(action="PutObject"), exchange).is_allowed is not False
+    )
+    is_unsure = None in results["Deny"] if decision.is_allowed else is_waived
     return _OPEN if is_unsure else decision
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from rucket.model.buckets.configurations import ACL, POLICY
 from rucket.model.errors import AccessDenied
 from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import Reason, authorize, decide, record
@@ -66,15 +67,21 @@ def authorize_headers(
         if rule.enforcement is Enforcement.REQUIRED:
             authorize(rule_access, bucket)
         elif rule.enforcement is Enforcement.ATTRIBUTE:
-            authorize_attribute(rule_access, bucket)
+            is_for_owner = _names_only_owner(headers[rule.header], bucket)
+            authorize_attribute(
+                rule_access, bucket, is_for_owner=rule.header in ACL_HEADERS and is_for_owner
+            )
         elif rule.enforcement is Enforcement.READS_TARGET:
             found = find_version(snapshot, bucket.bucket_id, access.key or "", version)
             is_missing = found is None or found[0].is_delete_marker
             authorize(rule_access, bucket, None if found is None or is_missing else found[0])
 
 
-def authorize_attribute(access: Access, bucket: BucketInfo) -> None:
+def authorize_attribute(access: Access, bucket: BucketInfo, *, is_for_owner: bool = False) -> None:
     """Authorizes setting an attribute on a new object. See `Enforcement.ATTRIBUTE`.
+
+    Args:
+        is_for_owner: Whether the attribute only gives access to the bucket's owner.
 
     Raises:
         AccessDenied: The action is not allowed.
@@ -82,9 +89,27 @@ def authorize_attribute(access: Access, bucket: BucketInfo) -> None:
     if owns_without_policy(access, bucket):
         return
     decision = decide(access, bucket)
-    if not decision.is_allowed and decision.reason not in _NOT_GRANTED:
-        record(access, bucket, decision)
-        raise AccessDenied
+    if decision.is_allowed or (
+        decision.reason in _NOT_GRANTED and (is_for_owner or _may_write_by_acl(access, bucket))
+    ):
+        return
+    record(access, bucket, decision)
+    raise AccessDenied
+
+
+def _names_only_owner(grantees: str, bucket: BucketInfo) -> bool:
+    forms = (f"id={bucket.owner_id}", f'id="{bucket.owner_id}"')
+    return all(each.strip() in forms for each in grantees.split(","))
+
+
+def _may_write_by_acl(access: Access, bucket: BucketInfo) -> bool:
+    """Returns whether the bucket's ACL alone would let the requester create objects."""
+    if ACL not in bucket.configurations:
+        return False
+    documents = {name: each for name, each in bucket.configurations.items() if name != POLICY}
+    write, plain = replace(access, action="s3:PutObject"), replace(bucket, configurations=documents)
+    decision = decide(write, plain, is_for_account=True)
+    return decision.is_allowed and decision.reason is Reason.BUCKET_ACL
 
 
 def may_bypass(

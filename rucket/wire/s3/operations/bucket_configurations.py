@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from rucket.model.buckets.configurations import (
     BucketLoggingStatus,
     Configuration,
-    Tagging,
     encode_configuration,
     find_configuration,
 )
@@ -57,7 +56,6 @@ class BucketDocument(Generic[T]):
         root: the root element of the document.
         not_found_error: the error for a missing configuration, or None to return an empty document.
         stored_kind: the stored type, if it differs from `kind`.
-        put_status: the status of a successful PUT.
         authorize: checks the permissions that depend on the content of a valid configuration.
     """
 
@@ -68,7 +66,6 @@ class BucketDocument(Generic[T]):
     check: Check[T]
     not_found_error: type[S3Error] | None = None
     stored_kind: type[Configuration] | None = None
-    put_status: int = 200
     authorize: Callable[[S3Request, ServiceContext, BucketInfo, T], Awaitable[None]] | None = None
 
     async def get(self, request: S3Request, context: ServiceContext) -> S3Response:
@@ -92,12 +89,10 @@ class BucketDocument(Generic[T]):
         configuration = self.check(requested, bucket, context)
         if self.authorize is not None:
             await self.authorize(request, context, bucket, requested)
-        is_empty = configuration in (BucketLoggingStatus(), Tagging())
+        is_empty = configuration == BucketLoggingStatus()
         stored = None if is_empty else encode_configuration(configuration)
         await buckets.put_configuration(context, bucket, self.name, stored)
-        if isinstance(requested, Tagging) and context.settings.uses_minio_tagging_status:
-            return S3Response()
-        return S3Response(self.put_status)
+        return S3Response()
 
 
 @dataclass(frozen=True, slots=True)

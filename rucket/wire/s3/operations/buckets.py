@@ -34,6 +34,7 @@ from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.listings import parse_limit
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import tag_values
+from rucket.wire.s3.validation.bucket_namespaces import check_namespace
 from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_bucket_configuration
 from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
 
@@ -61,6 +62,7 @@ async def create_bucket(request: S3Request, context: ServiceContext) -> S3Respon
         headers = {name: headers[name] for name in headers.keys() - {*ACL_HEADERS, _OWNERSHIP}}
     acl, ownership = acl_of_headers(headers, context), _ownership(headers)
     _authorize_creation(request, headers, configuration.location_constraint, tags)
+    check_namespace(context, request, configuration.location_constraint)
     if (
         context.settings.new_buckets_ignore_acls
         or context.settings.new_bucket_compatibility != LIKE_S3
@@ -172,7 +174,7 @@ async def list_buckets(request: S3Request, context: ServiceContext) -> S3Respons
             request.requester.canonical_id,
             request.requester.display_name,
             page.buckets,
-            context.settings.region,
+            lambda bucket: buckets.region_of(context, bucket),
             prefix=request.query.single("prefix") or None,
             next_token=None if page.next_after is None else make_token(page.next_after),
         )

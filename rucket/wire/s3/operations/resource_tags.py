@@ -9,13 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.buckets.configurations import (
-    TAGGING,
     Configuration,
     Tag,
-    Tagging,
     TagSet,
-    encode_configuration,
-    find_configuration,
+    bucket_tagging,
 )
 from rucket.model.errors import S3Error
 from rucket.service.s3 import buckets
@@ -84,14 +81,12 @@ async def untag_resource(request: S3Request, context: ServiceContext) -> S3Respo
 async def _replace(context: ServiceContext, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
     tag_list = _as_list(tags)
     check_tags(tag_list, BUCKET_TAGS_MAX)
-    stored = encode_configuration(Tagging(tag_set=TagSet(tag=tag_list))) if tag_list else None
-    if stored != bucket.configurations.get(TAGGING):
-        await buckets.put_configuration(context, bucket, TAGGING, stored)
+    if tag_list != bucket_tagging(bucket).tag_set.tag:
+        await buckets.change_tagging(context, bucket, tags=tag_list)
 
 
 def _tags(bucket: BucketInfo) -> dict[str, str]:
-    found = find_configuration(bucket, TAGGING, Tagging)
-    return {} if found is None else {tag.key: tag.value for tag in found.tag_set.tag}
+    return {tag.key: tag.value for tag in bucket_tagging(bucket).tag_set.tag}
 
 
 def _as_list(tags: Mapping[str, str]) -> tuple[Tag, ...]:

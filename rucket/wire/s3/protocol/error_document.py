@@ -40,6 +40,7 @@ _MESSAGES: dict[int, dict[type[errors.S3Error], str]] = {
             "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting"
         ),
         errors.InvalidBucketName: "The specified bucket is not valid.",
+        errors.InvalidBucketNamespace: "The bucket name does not fit the requested namespace.",
         errors.InvalidBucketOwnerAWSAccountID: (
             "The value of the expected bucket owner parameter must be an AWS Account ID"
         ),

@@ -53,7 +53,6 @@ rejected, because S3 adds new headers and a client that sends them relies on the
 _RENAME_SOURCE, _RENAME_OPERATION = "x-amz-rename-source", "RenameObject"
 _COPY_SOURCE_RANGE = "x-amz-copy-source-range"
 _CONTENT_RANGE = re.compile(r"bytes 0-([0-9]{1,19})/([0-9]{1,19})")
-_NAMESPACE, _GLOBAL = "x-amz-bucket-namespace", "global"
 
 _READ_METHODS = frozenset({"GET", "HEAD"})
 _CONDITIONAL_WRITES = frozenset(
@@ -103,7 +102,7 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
         if name == server_side_encryption.HEADER:
             server_side_encryption.check_encryption_header(method, operation, value)
         else:
-            _check(method, name, value)
+            _check(method, name)
 
 
 def _refuse_minio_headers(operation: str, headers: Mapping[str, str]) -> None:
@@ -145,9 +144,9 @@ def _is_full_object(content_range: str | None) -> bool:
     return found is not None and int(found[1]) + 1 == int(found[2])
 
 
-def _check(method: str, name: str, value: str) -> None:
+def _check(method: str, name: str) -> None:
     is_unknown = name.startswith(_SECURITY_PREFIXES) and name not in _SUPPORTED_SECURITY_HEADERS
-    if is_unknown or name in _UNSUPPORTED_HEADERS or (name == _NAMESPACE and value != _GLOBAL):
+    if is_unknown or name in _UNSUPPORTED_HEADERS:
         raise _not_implemented(name)
     if name.startswith(HEADER_PREFIX):
         check_header_name(name)

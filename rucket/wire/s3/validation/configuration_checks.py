@@ -18,7 +18,6 @@ from rucket.model.buckets.configurations import (
     ObjectLockConfiguration,
     OwnershipControls,
     RequestedObjectLock,
-    Tagging,
     TargetGrant,
     TargetGrants,
     WebsiteConfiguration,
@@ -36,10 +35,8 @@ from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownersh
 from rucket.service.s3.new_objects import make_acl
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
 from rucket.validation.configurations import (
-    BUCKET_TAGS_MAX,
     check_cors_rules,
     check_default_retention,
-    check_tags,
 )
 from rucket.validation.lifecycle import check_lifecycle_rules
 from rucket.validation.website import check_website_rules
@@ -52,13 +49,6 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 LOG_PREFIX_SIZE_BYTES_MAX = 800
-
-
-def check_tagging(tagging: Tagging, bucket: BucketInfo, context: ServiceContext) -> Tagging:
-    """Validates a bucket's tags."""
-    del bucket, context
-    check_tags(tagging.tag_set.tag, BUCKET_TAGS_MAX)
-    return tagging
 
 
 def check_ownership(

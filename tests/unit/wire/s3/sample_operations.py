@@ -15,6 +15,7 @@ _BUCKET_OPERATIONS = """
     GET ?versions           ListObjectVersions                   ListBucketVersions
     GET ?uploads            ListMultipartUploads                 ListBucketMultipartUploads
     GET ?location           GetBucketLocation                    GetBucketLocation
+    GET ?abac               GetBucketAbac                        GetBucketAbac
     GET ?acl                GetBucketAcl                         GetBucketAcl
     GET ?encryption         GetBucketEncryption                  GetEncryptionConfiguration
     GET ?accelerate         GetBucketAccelerateConfiguration     GetAccelerateConfiguration
@@ -34,6 +35,7 @@ _BUCKET_OPERATIONS = """
     GET ?versioning         GetBucketVersioning                  GetBucketVersioning
     GET ?website            GetBucketWebsite                     GetBucketWebsite
     HEAD                    HeadBucket                           ListBucket
+    PUT ?abac               PutBucketAbac                        PutBucketAbac
     PUT ?acl                PutBucketAcl                         PutBucketAcl
     PUT ?encryption         PutBucketEncryption                  PutEncryptionConfiguration
     PUT ?accelerate         PutBucketAccelerateConfiguration     PutAccelerateConfiguration
@@ -69,6 +71,7 @@ _REPORTS = {
 }
 _TAGGING = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
 _BODIES = {
+    "?abac": "<AbacStatus><Status>Disabled</Status></AbacStatus>",
     "?encryption": """<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>
         <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>
         </ServerSideEncryptionConfiguration>""",
@@ -207,6 +210,7 @@ def _of_existing_object(key: str, version: str) -> Iterator[Operation]:
         *("GetObjectAttributes", "GET", key, "?attributes", "GetObject GetObjectAttributes", ""),
         {"x-amz-object-attributes": "ETag"},
     )
+    yield of_object("ListObjectAnnotations", "GET", key, "?annotation", "ListObjectAnnotations")
     yield of_object("GetObjectLegalHold", "GET", key, "?legal-hold", "GetObjectLegalHold")
     yield of_object("GetObjectRetention", "GET", key, "?retention", "GetObjectRetention")
     yield of_object("GetObjectTagging", "GET", key, "?tagging", "GetObjectTagging")

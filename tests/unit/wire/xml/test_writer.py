@@ -91,7 +91,9 @@ def iso(value: Any) -> str:
 def test_list_buckets() -> None:
     """Owner, buckets, and where the next page begins."""
     buckets = [BucketInfo(1, "one", ALICE, NOW, "")]
-    document = writer.write_list_all_my_buckets(ALICE, "Alice & Co", buckets, "eu", "o", "token")
+    document = writer.write_list_all_my_buckets(
+        ALICE, "Alice & Co", buckets, lambda _: "eu", "o", "token"
+    )
 
     parsed = seen_by_client("ListBuckets", document)
 
@@ -103,7 +105,7 @@ def test_list_buckets() -> None:
 
 def test_optional_elements_are_left_out() -> None:
     """What there isn't, isn't there."""
-    document = writer.write_list_all_my_buckets(ALICE, "Alice & Co", [], "eu")
+    document = writer.write_list_all_my_buckets(ALICE, "Alice & Co", [], str)
 
     assert seen_by_client("ListBuckets", document).keys() == {"Owner", "Buckets"}
 

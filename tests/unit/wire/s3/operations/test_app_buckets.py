@@ -102,16 +102,6 @@ class TestBuckets:
         assert (answer.xml.text or "") == location
         assert head.headers["x-amz-bucket-region"] == region
 
-    async def test_another_namespace_is_refused(self) -> None:
-        """All buckets here are in the one that all users share."""
-        alice, _bob = new_clients()
-        own = await alice.request(
-            "PUT", "/bucket", headers={"x-amz-bucket-namespace": "account-regional"}
-        )
-        shared = await alice.request("PUT", "/bucket", headers={"x-amz-bucket-namespace": "global"})
-
-        assert (own.status, shared.status) == (501, 200)
-
     async def test_another_region_is_refused(self) -> None:
         """There is one region here."""
         document = (

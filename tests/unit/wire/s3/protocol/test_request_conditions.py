@@ -135,7 +135,7 @@ async def _status(client: Client, target: str, body: str = "x", **headers: str) 
 
 
 async def test_what_is_written_besides_bytes_has_permissions_of_its_own() -> None:
-    """Tags and ACLs may be denied; a lock has to be allowed."""
+    """Tags, ACLs and locks each need their own action."""
     setting = Setting()
     bob, until = setting.bob, "2030-01-01T00:00:00Z"
     locked = {
@@ -145,7 +145,8 @@ async def test_what_is_written_besides_bytes_has_permissions_of_its_own() -> Non
     }
     await _guard(setting, {"Effect": "Allow", "Action": "s3:PutObject"})
     assert await _status(bob, "/bucket/a") == 200
-    assert await _status(bob, "/bucket/a", x_amz_tagging="a=b", x_amz_acl="private") == 200
+    assert await _status(bob, "/bucket/a", x_amz_acl="private") == 200
+    assert await _status(bob, "/bucket/a", x_amz_tagging="a=b") == 403
     assert await _status(bob, "/bucket/a", **locked) == 403
     assert await _status(bob, "/bucket/a", x_amz_object_lock_legal_hold="ON") == 403
 
@@ -184,7 +185,7 @@ async def test_nobody_gives_by_a_copy_the_tags_that_they_may_not_give() -> None:
     public = {"StringEquals": {"s3:RequestObjectTag/public": "yes"}}
     await _guard(
         setting,
-        {"Effect": "Allow", "Action": "s3:PutObject"},
+        {"Effect": "Allow", "Action": ["s3:PutObject", "s3:PutObjectTagging"]},
         {"Effect": "Deny", "Action": "s3:PutObjectTagging", "Condition": public},
     )
     await bob.request("PUT", "/mine")

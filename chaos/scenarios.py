@@ -11,6 +11,7 @@ from chaos.faults.pod_faults import BreakPod
 from chaos.faults.random_plan import generate_plan
 from chaos.faults.server_faults import (
     ClockJump,
+    CpuLimit,
     DamageLog,
     DiskFull,
     DiskReadOnly,
@@ -405,6 +406,14 @@ _CLUSTER = (
         "A node with 200 ms of network latency does not slow down the majority.",
         (PlannedFault(PeerLatency(NodeRole.FOLLOWER, 200), 5, 8),),
         duration_s=20,
+        needs=_NEEDS_CLUSTER,
+        hypothesis=_ALWAYS_AVAILABLE,
+    ),
+    Scenario(
+        "cluster-cpu-limit",
+        "Every node runs for only a quarter of the time. Requests slow down but do not fail.",
+        (PlannedFault(NodeFault(NodeRole.ALL, CpuLimit(0.25)), 5, 12),),
+        duration_s=26,
         needs=_NEEDS_CLUSTER,
         hypothesis=_ALWAYS_AVAILABLE,
     ),

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import signal
+import threading
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+import psutil
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, FaultError, ServerUnreachable
@@ -22,6 +25,7 @@ if TYPE_CHECKING:
     from rucket_platform.faults.toxiproxy import Toxic
 
 _DEVICE_TIMEOUT_S = 30.0
+_QUOTA_PERIOD_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +173,45 @@ class Pause:
         """Resume the processes."""
         for process in processes_with_role(stage.pid, self.role):
             process.resume()
+
+
+@dataclass(frozen=True, slots=True)
+class CpuLimit:
+    """Lets a server run for only a share of every 100 ms, as a container's CPU quota does.
+
+    The fault uses signals, because a cgroup would need root.
+    """
+
+    share: float
+    _limits: dict[int, tuple[threading.Event, threading.Thread]] = field(
+        default_factory=dict, compare=False, repr=False
+    )
+
+    @property
+    def name(self) -> str:
+        """The label for this fault on the report's timeline."""
+        return f"CPU limited to {self.share:.0%} of the time"
+
+    def begin(self, stage: Stage) -> None:
+        """Start to suspend and resume the processes."""
+        is_over, processes = threading.Event(), processes_with_role(stage.pid, Role.GROUP)
+        thread = threading.Thread(target=self._throttle, args=(processes, is_over), daemon=True)
+        self._limits[stage.pid] = is_over, thread
+        thread.start()
+
+    def end(self, stage: Stage) -> None:
+        """Let the processes run."""
+        is_over, thread = self._limits.pop(stage.pid)
+        is_over.set()
+        thread.join()
+
+    def _throttle(self, processes: list[psutil.Process], is_over: threading.Event) -> None:
+        while not is_over.is_set():
+            for number, share in ((signal.SIGSTOP, 1 - self.share), (signal.SIGCONT, self.share)):
+                for process in processes:
+                    with suppress(psutil.NoSuchProcess):
+                        process.send_signal(number)
+                is_over.wait(share * _QUOTA_PERIOD_S)
 
 
 @dataclass(frozen=True, slots=True)

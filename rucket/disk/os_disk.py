@@ -33,15 +33,24 @@ _HOLE_BYTES = 4096
 _NO_TMPFILE = frozenset({errno.EOPNOTSUPP, errno.EISDIR, errno.EINVAL, errno.ENOSYS, errno.ENOENT})
 
 _markers: list[Path] = []
+_marked_directories: dict[str, Path] = {}
 
 
 def require_marker(marker: Path) -> None:
-    """Allows directories to be created beside and below `marker` only while that file exists.
+    """Allows entries to be created beside and below `marker` only while that file exists.
 
     The file disappears when its disk is unmounted, so nothing is created on the disk below. The
     rule applies to this process and to the processes that it forks afterwards.
     """
     _markers.append(marker)
+    _marked_directories[str(marker.parent)] = marker
+
+
+def _check_marker(directory: str) -> None:
+    """Guards the files beside a marker. Deeper directories disappear with their disk."""
+    marker = _marked_directories.get(directory)
+    if marker is not None and not os.path.lexists(marker):
+        raise DeviceError(f"cannot write to {directory} without {marker}. Is the disk mounted?")
 
 
 class OsDisk(Disk):
@@ -53,6 +62,7 @@ class OsDisk(Disk):
 
     @override
     def create(self, path: str) -> OsFile:
+        _check_marker(path.rpartition("/")[0])
         with device_errors(path):
             flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
             return self._file(os.open(path, flags, _FILE_MODE), path)
@@ -60,6 +70,7 @@ class OsDisk(Disk):
     @override
     def create_unnamed(self, directory: str) -> OsFile:
         """Creates a file with O_TMPFILE, or a hidden temporary file if that is unsupported."""
+        _check_marker(directory)
         with device_errors(directory):
             try:
                 descriptor = os.open(directory, os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC, _FILE_MODE)

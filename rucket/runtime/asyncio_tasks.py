@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
 from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.runtime.activity import ACTIVITY
+from rucket.runtime.container_limits import read_limits
 from rucket.runtime.deadlines import Deadlines
 from rucket.runtime.worker_threads import WorkerThreads
 
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_POLL_PAUSE_S_MAX: Final = 3.0
 DEVICE_TIMEOUT_S: Final = 30.0
 """The device timeout.
 
@@ -110,6 +113,8 @@ class AsyncioTasks:
 
     async def wait_while_idle(self) -> None:
         """See `Tasks.wait_while_idle`."""
+        if pause_s := _poll_pause_s():
+            await asyncio.sleep(pause_s)
         await ACTIVITY.wait_while_idle()
 
     def note_activity(self) -> None:
@@ -184,6 +189,12 @@ class AsyncioTasks:
         for threads in self._devices.values():
             if threads.stalled_s < self._device_timeout_s:
                 threads.close()
+
+
+@cache
+def _poll_pause_s() -> float:
+    """Returns an extra pause for polls, which would use up a CPU limit of less than one core."""
+    return min(max(0.0, 1 / read_limits().cores - 1), _POLL_PAUSE_S_MAX)
 
 
 def _exit_if_failed(task: asyncio.Task[Any]) -> None:

@@ -13,6 +13,7 @@ from collections import deque
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.runtime.running_time import RUNNING_TIME
 from rucket.runtime.system import disk_read_count
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ class WorkerThreads:
     def stalled_s(self) -> float:
         """How long calls have been pending without the device completing any I/O.
 
-        This property is thread-safe.
+        Time during which this process did not run does not count. This property is thread-safe.
         """
         while True:
             try:
@@ -97,7 +98,9 @@ class WorkerThreads:
                 return 0.0
             except RuntimeError:  # the event loop modified the dict concurrently
                 continue
-            return time.monotonic() - max(oldest_s, self._responded_s)
+            since_s = max(oldest_s, self._responded_s)
+            stalled_s = time.monotonic() - since_s
+            return stalled_s if stalled_s < 1 else RUNNING_TIME.elapsed_s(since_s)
 
     def fail_queued(self, error: Exception) -> None:
         """Fails all queued calls with `error`, without running them."""

@@ -46,14 +46,14 @@ class CpuGroup:
         """A command prefix that runs a command and its children in this cgroup."""
         return "sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self._directory / "cgroup.procs")
 
-    def limit(self, cores: float | None) -> None:
+    def limit(self, cores: float | None, period_us: int = PERIOD_US) -> None:
         """Limit the cgroup's total CPU use to `cores`. None removes the limit."""
-        quota = None if cores is None else round(cores * PERIOD_US)
+        quota = None if cores is None else round(cores * period_us)
         if self._is_unified:
             text = "max" if quota is None else str(quota)
-            (self._directory / "cpu.max").write_text(f"{text} {PERIOD_US}")
+            (self._directory / "cpu.max").write_text(f"{text} {period_us}")
             return
-        (self._directory / "cpu.cfs_period_us").write_text(str(PERIOD_US))
+        (self._directory / "cpu.cfs_period_us").write_text(str(period_us))
         (self._directory / "cpu.cfs_quota_us").write_text(str(-1 if quota is None else quota))
 
     def remove(self) -> None:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.pacing.throttle import Throttle
 from rucket.jobs.stream_backlog import BacklogWatch
@@ -124,7 +123,7 @@ async def serve_regions(
     from rucket.wire.internode.region_server import IN_MEMORY_BYTES_MAX, RegionsApp
 
     application: Application = RegionsApp(
-        context, s3, buffer_bytes(IN_MEMORY_BYTES_MAX, settings.server.workers)
+        context, s3, settings.server.memory_share.buffer_bytes(IN_MEMORY_BYTES_MAX)
     )
     if tracing is not None:
         application = tracing.trace_nodes(application, "answer region")

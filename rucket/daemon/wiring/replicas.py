@@ -28,7 +28,6 @@ from rucket.cluster.log.history_reader import read_log_for_peers
 from rucket.cluster.members import Members
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
-from rucket.config.default_sizes import buffer_bytes
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.wiring.checkpoints import hold_checkpoint_space
 from rucket.daemon.wiring.database import open_log
@@ -60,6 +59,7 @@ from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.runtime.running_time import RUNNING_TIME, RunningClock
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.peer_deletions import permit_peer_deletion
@@ -162,12 +162,15 @@ def connect_cluster(
         return None
     identity = identity_of(settings, SystemClock())
     if directory is None:
-        watch = PeerMonitor()
+        watch = PeerMonitor(tick=RUNNING_TIME.tick)
     else:
         health, space = peer_health_file(directory), peer_space_file(directory)
         if sends_heartbeats:
             watch = PeerMonitor(
-                write_report=health.write, write_space=space.write, on_failed_peer=ACTIVITY.note
+                write_report=health.write,
+                write_space=space.write,
+                on_failed_peer=ACTIVITY.note,
+                tick=RUNNING_TIME.tick,
             )
         else:
             watch = PeerMonitor(
@@ -175,6 +178,7 @@ def connect_cluster(
                 read_space=space.read,
                 block_while_idle=ACTIVITY.block_while_idle,
                 on_failed_peer=ACTIVITY.note,
+                tick=RUNNING_TIME.tick,
             )
 
     def connect(node: ClusterNode) -> ReplicaClient:
@@ -186,7 +190,7 @@ def connect_cluster(
         return ReplicaClient(
             node.name,
             client,
-            clock,
+            RunningClock(),
             watch,
             is_fragment_run,
             estimate_space_bytes,
@@ -254,7 +258,7 @@ async def serve_replicas(
         tasks,
         fragments=OpenFragments(local, tasks),
         measure_space=local.replica_space_bytes,
-        memory_bytes_max=buffer_bytes(MEMORY_BYTES_MAX, settings.server.workers),
+        memory_bytes_max=settings.server.memory_share.buffer_bytes(MEMORY_BYTES_MAX),
         trusted_network=settings.cluster.trusted_network,
     )
     if tracing is not None:

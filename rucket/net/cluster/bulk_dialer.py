@@ -15,7 +15,7 @@ from rucket.model.errors import DeviceError
 from rucket.model.messages.bulk_handshake import BULK_PATH, READY, BulkOffer, decode_offer
 from rucket.model.messages.replica_messages import MalformedMessageError
 from rucket.net.cluster.bulk_connection import BulkConnection, create_offer
-from rucket.net.cluster.link_dialer import TlsDialer
+from rucket.net.cluster.link_dialer import HANDSHAKE_S_MAX, TlsDialer
 
 if TYPE_CHECKING:
     import ssl
@@ -92,7 +92,7 @@ def upgrade(client: HttpClient, trusted_network: bytes) -> Upgraded | None:
     assert client.tls is not None, "the secrets need TLS"
     own = create_offer(trusted_network)
     with client.open_socket() as sock:
-        sock.settimeout(client.timeout_s)
+        sock.settimeout(HANDSHAKE_S_MAX)
         tls = client.tls.wrap_socket(sock, server_hostname=client.server_name)
     with tls:
         request = f"GET {BULK_PATH} HTTP/1.1\r\nhost: {client.host_header}\r\n"

@@ -64,9 +64,13 @@ def is_local_address(address: str) -> bool:
     try:
         with _datagram_socket(address) as probe:
             probe.bind((address, 0))
+            # With ip_nonlocal_bind, any address can be bound, but only a local one has a route.
+            probe.connect((address, 1))
     except OSError:
         return False
-    return True
+    # IPv6 does not check the source, but chooses a local destination as its own source.
+    source = _source_address(address) if ":" in address else address
+    return source is not None and ipaddress.ip_address(source) == ipaddress.ip_address(address)
 
 
 def _source_address(destination: str) -> str | None:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import itertools
 import logging
+import math
 import threading
 from collections import deque
 from concurrent.futures import Future
@@ -84,7 +85,7 @@ class PeerState(Protocol):
         ...
 
     def mark_down(self, error: Exception) -> None:
-        """Marks the peer as down."""
+        """Marks the peer as down, unless the error is only a timeout."""
         ...
 
 
@@ -124,6 +125,16 @@ class PeerLink:
     def stalled_s(self) -> float:
         """How long requests have been waiting without receiving any data from the peer."""
         return max((session.stalled_s for session in self._sessions), default=0.0)
+
+    @property
+    def connecting_s(self) -> float:
+        """How long a handshake has been waiting for the peer."""
+        return max((session.connecting_s for session in self._sessions), default=0.0)
+
+    @property
+    def heard_s(self) -> float:
+        """When the peer last sent anything on one of the open connections."""
+        return max((session.heard_s for session in self._sessions), default=-math.inf)
 
     def check(self) -> None:
         """Enforces the timeouts. Call this about twice per second."""

@@ -31,6 +31,11 @@ if TYPE_CHECKING:
     from rucket.net.clients.http_client import HttpClient
     from rucket.ports.duplex import DuplexHandler
 
+HANDSHAKE_S_MAX: Final = 30.0
+"""A handshake that is abandoned must be repeated, which makes a busy peer busier. A peer that has
+really stopped is found much earlier (`rucket.model.algorithms.liveness`).
+"""
+
 _RESPONSE_SIZE_BYTES_MAX: Final = 8192
 _SWITCHING: Final = b"HTTP/1.1 %d " % HTTPStatus.SWITCHING_PROTOCOLS
 
@@ -110,7 +115,7 @@ class MainLoop:
 
 
 class TlsDialer(Dialer):
-    """Opens blob links, using an HTTP client's address, TLS context and timeout."""
+    """Opens blob links, using an HTTP client's address and TLS context."""
 
     def __init__(self, loop: LinkLoop | MainLoop, client: HttpClient) -> None:
         self._loop = loop
@@ -135,9 +140,8 @@ class TlsDialer(Dialer):
             except asyncio.CancelledError:
                 socket_future.add_done_callback(_close_unused)
                 raise
-            async with asyncio.timeout(client.timeout_s):
+            async with asyncio.timeout(HANDSHAKE_S_MAX):
                 await open_transport(lambda: upgrade, sock, client.tls, client.server_name)
-            async with asyncio.timeout(client.timeout_s):
                 error = await upgrade.outcome
         except (OSError, RuntimeError) as raised:  # RuntimeError: no thread could be started
             error = raised

@@ -6,6 +6,7 @@ All methods run on the thread of the `Dialer`.
 from __future__ import annotations
 
 import logging
+import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -81,11 +82,13 @@ class LinkSession(BulkHandler):
 
     Attributes:
         uploads: for each unfinished upload, a function that is called if the session ends.
+        heard_s: when the server last sent anything.
     """
 
     def __init__(self, clock: Clock, on_lost: Callable[[LinkSession, list[Call]], None]) -> None:
         self.uploads: dict[int, Callable[[], None]] = {}
         self.is_closed = False
+        self.heard_s = -math.inf
         self._clock = clock
         self._on_lost = on_lost
         self._stream: Duplex | None = None
@@ -93,7 +96,7 @@ class LinkSession(BulkHandler):
         self._writer = FrameWriter()
         self._calls: dict[int, Call] = {}
         self._is_draining = self._is_bulk = False
-        self._received_s = self._sent_s = clock.monotonic_s()
+        self._created_s = self._received_s = self._sent_s = clock.monotonic_s()
 
     @property
     def accepts_calls(self) -> bool:
@@ -104,10 +107,15 @@ class LinkSession(BulkHandler):
     def stalled_s(self) -> float:
         """How long requests have been waiting without receiving any data from the server.
 
-        Time spent connecting does not count, because the dialer has its own timeout.
+        Time spent connecting does not count, because `connecting_s` reports it.
         """
         is_waiting = self._calls and self._stream is not None
         return self._clock.monotonic_s() - self._received_s if is_waiting else 0.0
+
+    @property
+    def connecting_s(self) -> float:
+        """How long the handshake has been waiting for the server."""
+        return self._clock.monotonic_s() - self._created_s if self._stream is None else 0.0
 
     def call(self, call: Call) -> None:
         """Sends a request. Call this only if the session has not been closed."""
@@ -158,7 +166,8 @@ class LinkSession(BulkHandler):
         if self.is_closed:
             stream.abort()
             return
-        self._stream, self._received_s = stream, self._clock.monotonic_s()
+        self._stream = stream
+        self.heard_s = self._received_s = self._clock.monotonic_s()
         self.writable()
 
     @override
@@ -177,7 +186,7 @@ class LinkSession(BulkHandler):
     def _receive(self, read_messages: Callable[[], Sequence[Buffer]]) -> None:
         if self.is_closed:
             return
-        self._received_s = self._clock.monotonic_s()
+        self.heard_s = self._received_s = self._clock.monotonic_s()
         try:
             for message in read_messages():
                 self._handle(*decode_message(FROM_SERVER, message))

@@ -9,6 +9,7 @@ does no harm.
 from __future__ import annotations
 
 import logging
+import math
 import threading
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
@@ -30,6 +31,12 @@ It is shorter than usual because noticing a recovery takes two checks: one in th
 the heartbeats, and then one in each process that reads its report.
 """
 
+SAMPLE_S: Final = 0.02
+"""The interval at which this process notes that it is running, while it or a peer is late.
+
+It is shorter than the period of a CPU quota, so that throttled time counts against no peer.
+"""
+
 _REWRITE_AFTER_CHECKS: Final = 20
 """An unchanged report is written again after this many checks, in case the last write failed."""
 
@@ -41,6 +48,7 @@ class WatchedPeer(Protocol):
 
     name: str
     space_bytes: int
+    is_late: bool
 
     def check(self, reported: Health | None) -> Health:
         """Enforces timeouts, starts any probe that is due, and returns the peer's health.
@@ -66,6 +74,7 @@ class PeerMonitor:
         read_space, write_space: the same for the free space of the peers.
         block_while_idle: suspends the checks until the node is active or the event is set.
         on_failed_peer: called after each check that finds a failed peer.
+        tick: see `RunningTime.tick`.
 
     Attributes:
         loop: serves the blob links.
@@ -80,7 +89,10 @@ class PeerMonitor:
         write_space: Callable[[dict[str, int]], None] = lambda _: None,
         block_while_idle: Callable[[threading.Event], None] = lambda _: None,
         on_failed_peer: Callable[[], None] = lambda: None,
+        tick: Callable[[float], float] = lambda _: 0.0,
     ) -> None:
+        self._tick = tick
+        self._was_delayed = False
         self._block_while_idle = block_while_idle
         self._on_failed_peer = on_failed_peer
         self._read_space = read_space
@@ -119,7 +131,7 @@ class PeerMonitor:
 
     def _run(self) -> None:
         interval_s = CHECK_S
-        while not self._is_closed.wait(interval_s):
+        while self._pause(interval_s):
             self._block_while_idle(self._wakeup)
             try:
                 found = set(self.check().values())
@@ -129,6 +141,20 @@ class PeerMonitor:
                 interval_s = DOWN_CHECK_S if Health.FAILED in found else CHECK_S
                 if Health.FAILED in found:
                     self._on_failed_peer()
+
+    def _pause(self, interval_s: float) -> bool:
+        """Waits for the next check, and returns whether the monitor is still open."""
+        count = 1
+        if self._was_delayed or any(each.is_late for each in list(self._peers)):
+            interval_s, count = SAMPLE_S, int(DOWN_CHECK_S / SAMPLE_S)
+        self._was_delayed = False
+        self._tick(interval_s)
+        for _ in range(count):
+            if self._is_closed.wait(interval_s):
+                break
+            self._was_delayed |= self._tick(interval_s) > interval_s + SAMPLE_S
+        self._tick(math.inf)  # The checks may be suspended next.
+        return not self._is_closed.is_set()
 
     def check(self) -> dict[str, Health]:
         """Checks all peers once, and returns their health."""

@@ -9,19 +9,20 @@
                         `RESPONSE_TIMEOUT_S`
     deletions           run on a temporary thread, with a bounded queue
     watchdog            probes the peer if a request has waited for `WAIT_S_MAX`
-                          └── no response ──> the peer is down: requests in progress are aborted,
-                                              and new requests fail until it responds again
+                          └── it is dead (`rucket.model.algorithms.liveness`) ──> requests in
+                              progress are aborted, and new requests fail until it responds again
     heartbeat           every second, feeds the failure detector
                         (`rucket.model.algorithms.health`). Only one process per node sends
                         heartbeats (`rucket.net.cluster.peer_watch`).
 
 If a peer dies or hangs, the first callers therefore wait briefly, and later callers do not wait at
-all. A peer that is slow on a single request but responds to the probe is not marked as down.
+all. A peer that sends anything on any connection is slow, and is not marked as down.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 import ssl
 import threading
 from collections import deque
@@ -35,6 +36,7 @@ import msgspec
 from typing_extensions import override
 
 from rucket.model.algorithms.health import HEARTBEAT_S, FailureDetector, Health
+from rucket.model.algorithms.liveness import is_dead, proves_death
 from rucket.model.encoding.crc32c import crc32c
 from rucket.model.encoding.type_analysis import analyze_types
 from rucket.model.errors import DeviceError, DeviceUnavailableError
@@ -97,9 +99,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 THREAD_COUNT: Final = 8
-CONNECT_TIMEOUT_S: Final = 2.0
-"""The connection timeout. It is long enough for an overloaded machine to complete a handshake."""
-
+PROBE_S_MAX: Final = 10.0
 RESPONSE_TIMEOUT_S: Final = 2.0
 SYNC_TIMEOUT_S: Final = 30.0
 """How long a peer may take to sync a blob to disk. Large blobs get additional time. The watchdog
@@ -131,13 +131,16 @@ class ReplicaClient(BlobPeer):
 
     Args:
         client: connects to the peer's replica server with this node's certificate.
-        clock: measures response times.
+        clock: measures response times. A server passes a `RunningClock`.
         watch: shared by all clients of the process. By default, the client has its own.
         is_fragment_run: receives the blob ID and the size of each `start_read`, and returns whether
             the peer should keep the fragment open for further reads.
         estimate_space: derives the free space from the disk usage of a peer that runs an earlier
             release. By default, such a peer is assumed to have free space.
         trusted_network: see `BulkOffer`.
+
+    Attributes:
+        is_late: whether a request had been waiting for some time at the last check.
     """
 
     def __init__(
@@ -151,6 +154,8 @@ class ReplicaClient(BlobPeer):
         trusted_network: bytes = b"",
     ) -> None:
         self.name = name
+        self.is_late = False
+        self._heard_s, self._probed_s, self._is_suspected = -math.inf, 0.0, False
         self.space_bytes = AMPLE_BYTES
         self._estimate_space = estimate_space
         self._usage_due_s = clock.monotonic_s() + USAGE_INTERVAL_S
@@ -234,10 +239,13 @@ class ReplicaClient(BlobPeer):
         for link in self._links:
             link.check()
         self._client.close(IDLE_S_MAX)
+        is_probing = self._probing is not None and not self._probing.done()
+        stalled_s = self._judge(now_s, is_probing=is_probing)
         with suppress(RuntimeError):  # this client is being closed
-            if self._needs_probe(now_s):
-                if self._probing is None or self._probing.done():
-                    self._was_needed = False
+            if self._needs_probe(now_s, stalled_s):
+                if not is_probing:
+                    self._was_needed = self._is_suspected = False
+                    self._probed_s = now_s
                     self._probing = self._prober.submit(self._probe)
             elif reported is None and now_s - self._last_heartbeat_s >= HEARTBEAT_S:
                 self._last_heartbeat_s = now_s
@@ -247,14 +255,29 @@ class ReplicaClient(BlobPeer):
                     self._readers.submit(self._send_heartbeat)
         return self.health
 
-    def _needs_probe(self, now_s: float) -> bool:
+    def _judge(self, now_s: float, *, is_probing: bool) -> float:
+        """Marks a dead peer as down. Returns for how long a request has been stalled."""
+        links = self._links
+        with self.changed:
+            since_s = min(self._busy.values(), default=now_s)
+        stalled_s = max(now_s - since_s, *(link.stalled_s for link in links))
+        unanswered_s = max(
+            is_probing * (now_s - self._probed_s), *(it.connecting_s for it in links)
+        )
+        self._heard_s = max(self._heard_s, *(link.heard_s for link in links))
+        if not self._is_unreachable and is_dead(unanswered_s, now_s - self._heard_s):
+            self._declare_dead(f"it has sent nothing for {unanswered_s:.0f} s")
+        is_waiting = is_probing or max(stalled_s, unanswered_s) > WAIT_S_MAX / 4
+        self.is_late = is_waiting and not self._is_unreachable
+        return stalled_s
+
+    def _needs_probe(self, now_s: float, stalled_s: float) -> bool:
         is_reported_down = self._reported is Health.FAILED
         if self._is_unreachable:
             return self._was_needed or not is_reported_down
-        with self.changed:
-            since_s = min(self._busy.values(), default=now_s)
-        stalled_s = max(now_s - since_s, *(link.stalled_s for link in self._links))
-        return is_reported_down or stalled_s > WAIT_S_MAX
+        if now_s - self._heard_s <= WAIT_S_MAX:  # A probe costs both nodes a handshake.
+            return False
+        return is_reported_down or self._is_suspected or stalled_s > WAIT_S_MAX
 
     def _send_heartbeat(self) -> None:
         """Sends a heartbeat request over HTTP."""
@@ -280,19 +303,28 @@ class ReplicaClient(BlobPeer):
     def _probe(self) -> None:
         """Probes the peer on a new connection."""
         try:
-            with closing(self._client.connect()) as connection:
+            with closing(self._client.connect_patiently(PROBE_S_MAX)) as connection:
                 connection.send_request("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
         except _REQUEST_ERRORS as error:
             self.mark_down(error)
             return
+        self._heard_s = now_s = self._clock.monotonic_s()
         if self._is_unreachable:
-            now_s = self._clock.monotonic_s()
             self._detector.record_heartbeat(now_s, 0.0)
             self._is_unreachable = False
             _logger.warning("node %s is responding again", self.name)
 
     def mark_down(self, error: Exception) -> None:
-        """Marks the peer as down. Requests fail immediately until it responds again."""
+        """Marks the peer as down after a failed connection attempt, unless that only timed out."""
+        if not proves_death(error):
+            self._is_suspected = True
+        elif isinstance(error, ssl.SSLCertVerificationError):
+            self._declare_dead(explain_certificate_error(error))
+        else:
+            self._declare_dead(f"{type(error).__name__} {error}")
+
+    def _declare_dead(self, reason: str) -> None:
+        """Makes requests fail immediately until the peer responds again."""
         with self.changed:
             was_unreachable, self._is_unreachable = self._is_unreachable, True
             busy = list(self._busy)
@@ -304,10 +336,6 @@ class ReplicaClient(BlobPeer):
         self._client.close()
         self._detector.mark_failed()
         if not was_unreachable:
-            if isinstance(error, ssl.SSLCertVerificationError):
-                reason = explain_certificate_error(error)
-            else:
-                reason = f"{type(error).__name__} {error}"
             address = f"{self._client.host}, port {self._client.port}"
             _logger.warning("node %s at %s is not responding: %s", self.name, address, reason)
 
@@ -369,6 +397,7 @@ class ReplicaClient(BlobPeer):
             raise self._unavailable() from error
         finally:
             self.untrack_request(connection)
+        self._heard_s = self._clock.monotonic_s()
         # A node that does not support a request closes the connection if the body is unread.
         is_refused = response.status == HTTPStatus.METHOD_NOT_ALLOWED
         self.release(connection, is_reusable=response.is_complete and not is_refused)

@@ -23,7 +23,7 @@ from rucket.service.streamed_spans import StreamedSpans
 from rucket.service.upload_memory import TransferMemory
 from rucket.wire.internode import link_server
 from tests.simulation.transfers.limits import STRIPE_BYTES, TRANSFER_LIMITS
-from tests.simulation.transfers.world import FAULTS, TransferWorld
+from tests.simulation.transfers.world import FAULTS, TransferWorld, limit_cpu
 
 PROFILES = ((2, 2), (3, 2), (4, 2), (8, 4))
 
@@ -59,9 +59,14 @@ def run_seed(seed):
             world.shuffle(blob_id)
     for node in random.sample(world.members.peers, random.randrange(3)):
         node.service.fragments = None  # The node runs an earlier release.
-    for node in random.sample(world.members.peers, profile[1]):
+    victims = random.sample(world.members.peers, profile[1])
+    healthy = [each for each in world.nodes.values() if each not in victims]
+    for node in victims:
         fault = partial(random.choice(list(FAULTS.values())), node)
         world.scheduler.call_later(random.random() * 0.1, fault)
+    if seed % 4 == 3:  # A CPU limit is no failure, so it may hit every node that is not frozen.
+        for process in (world.process, *(each.process for each in healthy)):
+            limit_cpu(process)
 
     async def client(_):
         for _ in range(3):

@@ -97,6 +97,13 @@ class Node(Store):
         )
 
 
+def limit_cpu(process, period_count=30):
+    """Lets a process run for only a quarter of every 100 ms, as a container's quota does."""
+    for number in range(period_count):
+        process.scheduler.call_later(0.1 * number, process.pause)
+        process.scheduler.call_later(0.1 * number + 0.075, process.resume)
+
+
 FAULTS = {
     "dies": lambda node: node.process.kill(),
     "freezes": lambda node: node.process.pause(),

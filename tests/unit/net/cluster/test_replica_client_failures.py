@@ -67,3 +67,23 @@ def test_no_node_is_looked_for_where_clouds_tell_secrets(
             mistaken.connect(1.0)
 
     assert "metadata service" in caplog.text
+
+
+def test_a_late_handshake_does_not_mark_a_running_peer_as_down(tmp_path: Path) -> None:
+    with running_cluster(tmp_path) as made:
+        client = made.clients[0][0]
+
+        client.mark_down(TimeoutError("The handshake operation timed out"))
+
+        assert not client.is_unreachable
+
+
+def test_a_peer_that_accepts_connections_but_stays_silent_is_marked_as_down(tmp_path: Path) -> None:
+    with socket.create_server((HOST, 0)) as frozen:
+        client = client_of("b", frozen.getsockname()[1], contexts(tmp_path)[1])
+        with closing(client):
+            with pytest.raises(DeviceUnavailableError):
+                client.read(bytes(16), 0, 1)
+
+            assert client.is_unreachable
+            frozen.close()  # This ends the pending handshakes.

@@ -11,6 +11,7 @@ import typer
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.daemon.server import run_server
+from rucket.daemon.service_manager import report_ready
 from rucket.daemon.start_checks import check_start
 from rucket.daemon.version import VERSION
 from rucket.datadir.machine_disks import format_paths
@@ -177,7 +178,12 @@ def start_or_check(settings: Settings, *, check: bool) -> None:
         state = f"a server {'is running' if is_running else 'can start'} on {_data_paths(settings)}"
         typer.echo(f"the settings are valid; {state}")
         return
-    raise typer.Exit(run(settings, lambda: _print_banner(settings)))
+
+    def announce() -> None:
+        _print_banner(settings)
+        report_ready()
+
+    raise typer.Exit(run(settings, announce))
 
 
 def _data_paths(settings: Settings) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from itertools import combinations
-from typing import Annotated, Final, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Final, Literal, Self
 
 from pydantic import AfterValidator, Field, field_validator, model_validator
 
@@ -36,6 +36,9 @@ from rucket.model.encoding.bind_address import (
 )
 from rucket.model.objects.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.net.clients.metadata_addresses import is_metadata_address
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 NODE_COUNT_MIN: Final = 3
 """The minimum cluster size. A smaller cluster cannot tolerate the loss of a node."""
@@ -222,12 +225,7 @@ class ClusterSettings(Section):
         names = [peer.partition("=")[0] for peer in self.peers]
         if len(set(names)) < len(names):
             raise ValueError("two entries in `peers` have the same name")
-        for (first, address), (second, other) in combinations(self.members.items(), 2):
-            if ports_collide(address, other):
-                raise ValueError(
-                    f"node {first} at {address} and node {second} at {other} would use the same "
-                    "port, because each node uses two consecutive ports"
-                )
+        self._check_ports()
         if not NODE_COUNT_MIN <= len(names) <= NODE_COUNT_MAX:
             raise ValueError(
                 f"`peers` lists {len(names)} nodes, but a cluster needs {NODE_COUNT_MIN} to "
@@ -243,6 +241,10 @@ class ClusterSettings(Section):
                 "`secret` is missing. Nodes need this setting to authenticate each other"
             )
         return self
+
+    def _check_ports(self) -> None:
+        if collision := describe_collision(self.members):
+            raise ValueError(collision)
 
     @property
     def is_enabled(self) -> bool:
@@ -286,6 +288,17 @@ class ClusterSettings(Section):
 def blob_address(address: BindAddress) -> BindAddress:
     """Returns the blob address that corresponds to a node's metadata address."""
     return BindAddress(address.host, address.port + 1)
+
+
+def describe_collision(members: Mapping[str, BindAddress]) -> str:
+    """Returns a message if two nodes would use the same port, and an empty string otherwise."""
+    for (first, address), (second, other) in combinations(members.items(), 2):
+        if ports_collide(address, other):
+            return (
+                f"node {first} at {address} and node {second} at {other} would use the same "
+                "port, because each node uses two consecutive ports"
+            )
+    return ""
 
 
 def check_member(name: str, address: str) -> None:

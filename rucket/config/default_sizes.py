@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import Final
+from typing import Final, NamedTuple
 
 from rucket.runtime.container_limits import read_limits
 
@@ -15,6 +15,10 @@ _SHARED_BYTES: Final = 192 * _MIB
 
 _WORKER_BYTES: Final = 256 * _MIB
 """The least memory with which a worker is started by default."""
+
+_NODE_BYTES_MIN: Final = 100 * _MIB
+_WORKER_BYTES_MIN: Final = 90 * _MIB
+"""What a node and a worker use during parallel transfers, with their smallest buffers."""
 
 _BUFFER_DIVISOR: Final = 4
 """A worker has separate buffers for clients, for nodes and for regions. Each may take a quarter of
@@ -29,23 +33,37 @@ _BYTES_PER_REQUEST: Final = 2 * _MIB
 _REQUESTS_MIN: Final = 64
 
 
-def default_workers() -> int:
+def default_workers(node_count: int = 1) -> int:
     """Returns one worker for each usable core, if there is enough memory for that many."""
     cores, memory_bytes = read_limits()
-    count = min(math.ceil(cores), (memory_bytes - _SHARED_BYTES) / _WORKER_BYTES, WORKERS_MAX)
-    return max(1, int(count))
+    spare_bytes = memory_bytes - node_count * _SHARED_BYTES
+    return max(1, int(min(math.ceil(cores), spare_bytes / _WORKER_BYTES, WORKERS_MAX)))
 
 
-def requests_in_flight(usual_count: int, workers: int) -> int:
-    """Returns how many requests a worker may serve at once, which is fewer if memory is low."""
-    return max(_REQUESTS_MIN, int(min(usual_count, _worker_bytes(workers) / _BYTES_PER_REQUEST)))
+class MemoryShare(NamedTuple):
+    """The processes that share one memory limit. The nodes of a machine all count."""
 
+    worker_count: int
+    node_count: int = 1
 
-def _worker_bytes(workers: int) -> float:
-    return (read_limits().memory_bytes - _SHARED_BYTES) / workers
+    def _worker_bytes(self) -> float:
+        return (read_limits().memory_bytes - self.node_count * _SHARED_BYTES) / self.worker_count
 
+    def requests_in_flight(self, usual_count: int) -> int:
+        """Returns how many requests a worker may serve at once, which is fewer if memory is low."""
+        return max(_REQUESTS_MIN, int(min(usual_count, self._worker_bytes() / _BYTES_PER_REQUEST)))
 
-def buffer_bytes(usual_bytes: int, workers: int) -> int:
-    """Returns the size for one of a worker's buffers, which is less than usual if memory is low."""
-    share_bytes = _worker_bytes(workers) / _BUFFER_DIVISOR
-    return max(_BUFFER_BYTES_MIN, int(min(usual_bytes, share_bytes)) // _MIB * _MIB)
+    def buffer_bytes(self, usual_bytes: int) -> int:
+        """Returns the size for one of a worker's buffers, which is smaller if memory is low."""
+        share_bytes = self._worker_bytes() / _BUFFER_DIVISOR
+        return max(_BUFFER_BYTES_MIN, int(min(usual_bytes, share_bytes)) // _MIB * _MIB)
+
+    def describe_shortage(self) -> str:
+        """Returns a sentence if the limit cannot hold the processes with their smallest buffers."""
+        needed_bytes = self.node_count * _NODE_BYTES_MIN + self.worker_count * _WORKER_BYTES_MIN
+        if (limit_bytes := read_limits().memory_bytes) >= needed_bytes:
+            return ""
+        return (
+            f"the memory limit is {int(limit_bytes) // _MIB:,} MiB, but this server needs at least "
+            f"{needed_bytes // _MIB:,} MiB. Raise the limit, or the kernel may kill its processes"
+        )

@@ -21,6 +21,7 @@ from pydantic import SecretStr, ValidationError
 from rucket.config import minio_cluster
 from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.declare import BucketDeclaration
+from rucket.config.earlier_drives import holds_earlier_store
 from rucket.config.parity import PARITY_VARIABLE, with_parity
 from rucket.config.settings import (
     DEFAULT_SECRET_ACCESS_KEY,
@@ -51,8 +52,11 @@ _SECRETS_DIRECTORY: Final = Path("/run/secrets")
 _ROOT_CERTS_DIRECTORY: Final = "/root/.minio"
 _BITNAMI_DATA: Final = Path("/bitnami/minio/data")
 
+_DRIVE_VARIABLES: Final = ("MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS")
+"""These variables take precedence over the command, in this order (``serverCmdArgs`` in MinIO)."""
+
 _DIRECTORY_COUNT_MAX: Final = 64
-_RANGE: Final = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
+_RANGE: Final = re.compile(r"\{([0-9a-f]{1,9})\.\.\.([0-9a-f]{1,9})\}")
 _ROOT_USER: Final = re.compile(r"(?:(?![,=:])[!-~]){3,128}")
 _CREDENTIAL_NAMES: Final = (
     ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"),
@@ -180,7 +184,7 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     """
     variables, warnings = _read_variables(environment), list[str]()
     _refuse_unsupported(variables)
-    words = _drive_arguments(command, variables)
+    words = _drive_arguments(command, variables, warnings)
     credentials = _credentials(variables)
     sources: list[tuple[str, Values]] = [
         ("MinIO's defaults", {"server": {"profile": "minio"}}),
@@ -194,7 +198,7 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     if credentials is not None:
         sources.append(("MINIO_ROOT_USER", {"auth": _PLACEHOLDER_CREDENTIALS}))
     if any("://" in word for word in words):
-        drives = _drives_of_urls(words, sources, credentials, variables)
+        drives = _drives_of_urls(words, sources, credentials, variables, warnings)
     else:
         drives = _Drives(expand_directories(words))
     directories = drives.directories
@@ -215,14 +219,14 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
 
 
 def settings_of_urls(environment: Mapping[str, str]) -> Settings | None:
-    """Returns this server's settings if MINIO_VOLUMES lists URLs, and None otherwise.
+    """Returns this server's settings if MinIO's variables list URLs, and None otherwise.
 
     A node that is started with URLs has no settings file that other commands could read.
 
     Raises:
         ConfigurationError, DataDirectoryError: see `translate`.
     """
-    if "://" not in environment.get("MINIO_VOLUMES", ""):
+    if not any("://" in environment.get(name, "") for name in _DRIVE_VARIABLES):
         return None
     return translate(MinioCommand(), environment).settings
 
@@ -334,6 +338,7 @@ def _drives_of_urls(
     sources: Sequence[tuple[str, Values]],
     credentials: tuple[str, str] | None,
     variables: _Variables,
+    warnings: list[str],
 ) -> _Drives:
     """Finds this server among the URLs of a distributed deployment."""
     limit = NODE_COUNT_MAX * _DIRECTORY_COUNT_MAX
@@ -359,10 +364,17 @@ def _drives_of_urls(
         return _Drives(node.drives)
     for path in node.drives:
         refuse_minio_data(path)  # Report this first, because no other correction would help.
+    stored = minio_cluster.stored_names(nodes, node)
+    if node in stored:
+        warnings.append(
+            f"The URLs have changed, and this node keeps its name {stored[node]}. A node with "
+            "empty drives cannot know the names. Give it its name in cluster.node_id, and set "
+            f"cluster.discover to {minio_cluster.discovery_source(nodes, stored)}"
+        )
     cluster: dict[str, object] = {
-        "discover": minio_cluster.discovery_source(nodes),
+        "discover": minio_cluster.discovery_source(nodes, stored, also_new=node not in stored),
         "expect_nodes": len(nodes),
-        "node_id": node.name,
+        "node_id": stored.get(node, node.name),
         "location": minio_cluster.location_of(node, nodes),
     }
     if given.cluster.secret == SecretStr(_PLACEHOLDER_SECRET):
@@ -426,8 +438,27 @@ def _node_storage(directories: Sequence[Path]) -> Values:
 
 
 # --- Directories
-def _drive_arguments(command: MinioCommand, variables: _Variables) -> Sequence[str]:
-    return command.directories or variables.first("MINIO_VOLUMES", "MINIO_DATA_DIR")[1].split()
+def _drive_arguments(
+    command: MinioCommand, variables: _Variables, warnings: list[str]
+) -> Sequence[str]:
+    """Returns the drives in MinIO's order, unless a store exists that the earlier order created."""
+    name, value = variables.first(*_DRIVE_VARIABLES)
+    earlier = command.directories or variables.first("MINIO_VOLUMES", "MINIO_DATA_DIR")[1].split()
+    if not name or value.split() == list(earlier):
+        return earlier
+    limit = NODE_COUNT_MAX * _DIRECTORY_COUNT_MAX
+    old, new = (
+        [each for word in words for each in _expand_ranges(word, limit)]
+        for words in (earlier or list(map(str, expand_directories([]))) or ["data"], value.split())
+    )
+    if not holds_earlier_store(old, new):
+        return value.split()
+    warnings.append(
+        f"{name} is ignored, because {old[0]} holds a store that was created without it. MinIO "
+        f"would use the drives in {name}. Remove the variable to keep this store. To use those "
+        "drives instead, copy the objects to a new deployment."
+    )
+    return earlier
 
 
 def expand_directories(words: Sequence[str]) -> list[Path]:
@@ -439,11 +470,17 @@ def expand_directories(words: Sequence[str]) -> list[Path]:
 
 
 def _expand_ranges(word: str, limit: int = _DIRECTORY_COUNT_MAX) -> list[str]:
-    """Expands each range such as ``{1...4}``. A leading zero sets the width of the numbers."""
+    """Expands each range such as ``{1...4}`` or ``{a...d}``. A leading zero sets the width.
+
+    As in MinIO, a bound is hexadecimal only if it has a letter, and the results then are too.
+    """
     found = _RANGE.search(word)
     if found is None and not re.search(r"\{.*\.\..*\}", word):
         return [word]
-    numbers = range(int(found[1]), int(found[2]) + 1) if found else range(0)
+    first, last = (
+        (int(it, 10 if it.isdigit() else 16) for it in found.groups()) if found else (1, 0)
+    )
+    numbers = range(first, last + 1)
     tails = _expand_ranges(word[found.end() :], limit) if found else []
     if found is None or not 0 < len(numbers) * len(tails) <= limit:
         raise ConfigurationError(
@@ -451,7 +488,8 @@ def _expand_ranges(word: str, limit: int = _DIRECTORY_COUNT_MAX) -> list[str]:
             f"is {limit} directories"
         )
     width = len(found[1]) if found[1].startswith("0") else 0
-    return [f"{word[: found.start()]}{n:0{width}}{tail}" for n in numbers for tail in tails]
+    form = f"0{width}{'d' if (found[1] + found[2]).isdigit() else 'x'}"
+    return [f"{word[: found.start()]}{n:{form}}{tail}" for n in numbers for tail in tails]
 
 
 def _storage(directories: Sequence[Path]) -> Values:
@@ -577,7 +615,9 @@ def _addresses(
     if not address:
         name, address = variables.first("MINIO_ADDRESS", "MINIO_API_PORT_NUMBER")
     bind = _bind(name, address or str(_API_PORT), warnings)
-    yield name or "MinIO's defaults", {"server": {"bind": bind}}
+    # An explicit 0.0.0.0 keeps excluding IPv6 clients, for which a firewall may have no rules.
+    dual_stack = not address.startswith(_ALL_HOSTS)
+    yield name or "MinIO's defaults", {"server": {"bind": bind, "dual_stack": dual_stack}}
     name, address = ("--console-address", command.console_address or "")
     if not address:
         name, address = variables.first("MINIO_CONSOLE_ADDRESS", "MINIO_CONSOLE_PORT_NUMBER")
@@ -601,7 +641,7 @@ def _bind(source: str, address: str, warnings: list[str]) -> str:
             return address  # The settings report the error.
         warnings.append(
             f"{source} contains the host name {host}, but Rucket needs an IP address. Rucket "
-            "listens on all IPv4 addresses instead."
+            "listens on all addresses instead."
         )
         return f"{_ALL_HOSTS}:{port}"
     return address

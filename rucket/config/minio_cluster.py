@@ -1,7 +1,8 @@
 """Translates the URLs of a distributed MinIO deployment to the nodes of a cluster.
 
 Every server gets the same URLs, and finds itself among them. A node's name and ports depend only
-on its own URL, so that they stay the same when a pool is added.
+on its own URL, so that they stay the same when a pool is added. A node keeps its first name when
+its URL changes (`stored_names`).
 
 Source: ``NewEndpoint`` in ``cmd/endpoint.go`` and ``isLocalHost`` in ``cmd/net.go`` of MinIO.
 """
@@ -12,18 +13,23 @@ import hashlib
 import posixpath
 import re
 import socket
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
 from rucket.config.cluster import NODE_COUNT_MAX, NODE_COUNT_MIN
+from rucket.datadir.cluster_membership import stored_node_name
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.member_registry import MemberRegistry
+from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.bind_address import PeerAddress, parse_peer_address
-from rucket.model.errors import ConfigurationError
+from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.net.cluster.host_members import is_local_address, resolve
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rucket.model.encoding.bind_address import BindAddress
 
@@ -132,14 +138,13 @@ def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str)
 
     Args:
         bind: the address on which this server listens for S3 requests.
-        node_id: the configured `cluster.node_id`, which takes precedence unless it is empty.
+        node_id: the configured `cluster.node_id`, which takes precedence if a URL has that name.
 
     Raises:
         ConfigurationError: no node matches, or several do.
     """
-    if node_id:
-        found = [node for node in nodes if node.name == node_id]
-    else:
+    found = [node for node in nodes if node.name == node_id]
+    if not found:
         candidates = [node for node in nodes if node.address.port == bind.port]
         addresses = {node: resolve(node.address.host) for node in candidates}
         local = [node for node in candidates if any(map(is_local_address, addresses[node]))]
@@ -161,9 +166,51 @@ def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str)
     return found[0]
 
 
-def discovery_source(nodes: Sequence[MinioNode]) -> str:
-    """Returns the value of `cluster.discover` that finds the nodes."""
-    entries = (f"{node.name}={node.address._replace(port=node.cluster_port)}" for node in nodes)
+def stored_names(nodes: Sequence[MinioNode], local: MinioNode) -> dict[MinioNode, str]:
+    """Returns the first name of each node whose URL has changed since this node's first start.
+
+    The unknown URLs take the names that no URL has any more, in their order. All nodes have the
+    same URLs, so they agree on the result.
+
+    Raises:
+        ConfigurationError: that order would give this node the name of another node.
+    """
+    directory, known = DataDirectory(str(local.drives[0]), OsDisk()), set[str]()
+    with suppress(OperatingError):  # The server reports an unreadable registry.
+        known = set(MemberRegistry(directory.disk, directory.members).read())
+    vacant = sorted(known - {each.name for each in nodes}, key=_natural_order)
+    names = dict(zip((each for each in nodes if each.name not in known), vacant, strict=False))
+    own = stored_node_name(directory, directory.disk) if names else ""
+    if own and own != names.get(local, local.name):
+        raise ConfigurationError(
+            f"the URLs have changed, and {local.drives[0]} belongs to the node {own}, which does "
+            "not match its position among the URLs. On all nodes, list the changed URLs in the "
+            f"order of these nodes: {', '.join(vacant)}. Do not reuse another node's previous host"
+        )
+    return names
+
+
+def _natural_order(name: str) -> list[tuple[str, int]]:
+    return [(text, int(digits or 0)) for text, digits in re.findall(r"(\D*)(\d*)", name)]
+
+
+def discovery_source(
+    nodes: Sequence[MinioNode],
+    names: Mapping[MinioNode, str] | None = None,
+    *,
+    also_new: bool = False,
+) -> str:
+    """Returns the value of `cluster.discover` that finds the nodes.
+
+    Args:
+        names: the result of `stored_names`.
+        also_new: also lists those nodes under the names of their URLs. An unknown URL may be a new
+            node that takes the place of a lost node.
+    """
+    names = names or {}
+    named = [(names.get(node, node.name), node) for node in nodes]
+    named += [(node.name, node) for node in names if also_new]
+    entries = (f"{name}={node.address._replace(port=node.cluster_port)}" for name, node in named)
     return f"hosts:{','.join(entries)}"
 
 

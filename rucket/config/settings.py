@@ -25,9 +25,8 @@ from rucket.config.database import DatabaseSettings
 from rucket.config.declare import DeclareSettings
 from rucket.config.default_sizes import (
     WORKERS_MAX,
-    buffer_bytes,
+    MemoryShare,
     default_workers,
-    requests_in_flight,
 )
 from rucket.config.events import EventSettings
 from rucket.config.geo import GeoSettings
@@ -196,6 +195,8 @@ class ServerSettings(Section):
         profile: ``minio`` changes the defaults of other settings to suit
             applications that were written for MinIO. Explicit values take precedence.
             ``rucket server`` selects this profile.
+        dual_stack: accept both IPv4 and IPv6 clients if the S3 API or the console listens on
+            ``0.0.0.0`` or ``[::]``. ``rucket server`` enables this setting.
         region: name of the region, which clients use to sign requests.
         any_region: accept signatures for any region name, and create a bucket in this region if a
             request names an unknown region.
@@ -272,6 +273,7 @@ class ServerSettings(Section):
     bind: str = "127.0.0.1:9000"
     workers: int = Field(default_factory=default_workers, ge=1, le=WORKERS_MAX)
     profile: Literal["s3", "minio"] = "s3"
+    dual_stack: bool = False
     region: Annotated[str, AfterValidator(_region)] = "us-east-1"
     any_region: bool = False
     cors_origins: tuple[Annotated[str, AfterValidator(_origin)], ...] = ()
@@ -309,15 +311,32 @@ class ServerSettings(Section):
     def _check_bind(cls, text: str) -> str:
         return str(parse_bind_address(text))
 
-    @model_validator(mode="after")
-    def _fit_default_memory(self) -> Self:
+    _memory_share: MemoryShare | None = PrivateAttr(None)
+
+    @property
+    def memory_share(self) -> MemoryShare:
+        """The processes with which the workers share the memory limit."""
+        return self._memory_share or MemoryShare(self.workers)
+
+    def for_node(self, workers: int, share: MemoryShare) -> ServerSettings:
+        """Returns the settings for one of a machine's nodes, which all share one memory limit."""
+        node = self.model_copy(update={"workers": workers})
+        node._memory_share = share  # noqa: SLF001
+        node._fit_memory()  # noqa: SLF001
+        return node
+
+    def _fit_memory(self) -> None:
         fitters = {
-            "body_memory_bytes_max": buffer_bytes,
-            "requests_in_flight_max": requests_in_flight,
+            "body_memory_bytes_max": self.memory_share.buffer_bytes,
+            "requests_in_flight_max": self.memory_share.requests_in_flight,
         }
         for name, fit in fitters.items():
             if name not in self.model_fields_set:  # The model is frozen, so `setattr` would fail.
-                object.__setattr__(self, name, fit(getattr(self, name), self.workers))
+                object.__setattr__(self, name, fit(getattr(self, name)))
+
+    @model_validator(mode="after")
+    def _fit_default_memory(self) -> Self:
+        self._fit_memory()
         return self
 
     @model_validator(mode="after")

@@ -32,6 +32,7 @@ from rucket.devices.node_devices import watch_devices
 from rucket.jobs.reclaiming.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
+from rucket.net.sockets.shared_ports import bind_shared
 from rucket.observe.metrics.device_metrics import UnresponsiveDeviceMetrics
 from rucket.runtime.activity import ACTIVITY
 from rucket.runtime.cpu_demand import CpuDemand
@@ -164,7 +165,8 @@ async def main(
         server.listen_on(listener, *options)
         SIBLINGS.share_port(parts.context, server)
     else:
-        await server.listen(address.host, address.port, *options)
+        bound = bind_shared(address.host, address.port, is_dual_stack=settings.server.dual_stack)
+        server.listen_on(bound, *options)
     if certificate is not None:
         renewal = watch_certificate(certificate, server, parts.tasks)
         background.append(spawn(renewal, "certificate"))

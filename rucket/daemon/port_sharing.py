@@ -14,6 +14,7 @@ from rucket.daemon.machine_board import Readiness, Service
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger
 from rucket.runtime.activity import ACTIVITY
+from rucket.runtime.running_time import RUNNING_TIME
 from rucket.service.health_checks import HealthChecks
 
 if TYPE_CHECKING:
@@ -48,9 +49,12 @@ async def share_port(
     health, service, was_outdone = HealthChecks(context), Service.NOTHING, False
     while True:
         previous, service = service, Service.NOTHING
+        started_s = context.clock.monotonic_s()
         with suppress(OperatingError, TimeoutError):
             service = await context.tasks.within(_CHECK_S_MAX, _check(context, health, previous))
         now_s = context.clock.monotonic_s()
+        if RUNNING_TIME.elapsed_s(started_s) < (now_s - started_s) / 2 and now_s - started_s > 1:
+            service = max(service, previous)  # All nodes share the CPU that this process lacked.
         is_worse = is_outdone(service, board.rivals_of(gateway), now_s)
         # A single late check is no reason to close the connections of clients.
         if is_worse and was_outdone:

@@ -20,6 +20,7 @@ from rucket.observe.log import get_logger
 from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
+    from rucket.config.default_sizes import MemoryShare
     from rucket.config.settings import Settings
     from rucket.model.encoding.bind_address import BindAddress
 
@@ -138,6 +139,12 @@ def check_open_files(settings: Settings) -> None:
             limit=limit,
             advised=max(OPEN_FILES_RECOMMENDED, needed + FILES_PER_DEVICE_MAX * device_count),
         )
+
+
+def warn_about_memory(share: MemoryShare) -> None:
+    """Reports a memory limit that is too low. The server still starts, because it may stay idle."""
+    if shortage := share.describe_shortage():
+        _log.error(shortage)
 
 
 def check_tls(settings: Settings) -> None:

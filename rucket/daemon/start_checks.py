@@ -21,6 +21,7 @@ from rucket.daemon.preflight import (
     check_member_addresses,
     check_open_files,
     check_tls,
+    warn_about_memory,
 )
 from rucket.daemon.wiring.database import check_metadata_mode
 from rucket.daemon.wiring.replicated_log import shared_sealing_key
@@ -51,6 +52,8 @@ def check_machine(settings: Settings) -> Settings:
     check_tls(settings)
     check_targets(settings.notifications)
     check_open_files(settings)
+    if not settings.machine.disks:  # A machine checks the sum of its nodes.
+        warn_about_memory(settings.server.memory_share)
     if settings.cluster.is_enabled:
         from rucket.cluster.consensus.engine import check_engine
 

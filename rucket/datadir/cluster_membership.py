@@ -39,6 +39,22 @@ def is_cluster_node(directory: DataDirectory, disk: Disk) -> bool:
     return raft_log.is_behind_wal or bool(raft_log.members_at(raft_log.last_index))
 
 
+def stored_node_name(directory: DataDirectory, disk: Disk) -> str:
+    """Returns the name under which a node votes, or an empty string if that cannot be told."""
+    raft_log = RaftLog()
+    try:
+        extent = log_extent(disk, directory.raft_log)
+        first = 1 if extent is None else extent.first_sequence_number
+        batches = read_entries(disk, directory.raft_log, first - 1)
+        raft_log.load(record for batch in batches for record in batch)
+    except (CorruptionError, UnknownFormatError, FileNotFoundError):
+        return ""
+    voters = (each.partition("/") for each in raft_log.members_at(raft_log.last_index))
+    return next(
+        (name for name, _, incarnation in voters if incarnation == raft_log.incarnation), ""
+    )
+
+
 def check_standalone(directory: DataDirectory, disk: Disk) -> None:
     """Checks that a server without cluster settings may use a data directory.
 

@@ -164,7 +164,7 @@ DATA_DIRECTORY: Final = Layout(
 
 MACHINE_DISK: Final = Layout(
     _replaceable(r"machine\.json") + "|replace",
-    {"node_data": DATA_DIRECTORY, "blobs_[1-9][0-9]?_[1-9][0-9]{0,5}": DEVICE},
+    {r"node_data(?:\.new)?": DATA_DIRECTORY, "blobs_[1-9][0-9]?_[1-9][0-9]{0,5}": DEVICE},
 )
 
 # --- Backups

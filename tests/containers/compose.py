@@ -12,7 +12,7 @@ import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 EXAMPLES = Path(__file__).parents[2] / "docs" / "examples" / "compose"
 
@@ -25,13 +25,14 @@ def _compose() -> list[str]:
 
 
 @contextmanager
-def compose_up(name: str, **variables: str) -> Iterator[None]:
+def compose_up(name: str, **variables: str) -> Iterator[Callable[..., object]]:
+    """Yields a function that runs another Compose command on the project."""
     project = f"rucket-{name}-{os.getpid()}"
     command = [*_compose(), "-p", project, "-f", str(EXAMPLES / f"{name}.yaml")]
     environment = {**os.environ, "RUCKET_SECRET_KEY": "a-secret-for-tests", **variables}
     try:
         subprocess.run([*command, "up", "-d"], env=environment, check=True)
-        yield
+        yield lambda *words: subprocess.run([*command, *words], env=environment, check=True)
     finally:
         subprocess.run([*command, "down", "--volumes"], env=environment, check=True)
 

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import httpx
+import pytest
 
 from rucket_platform.wait import wait_until
 from tests.containers.compose import client_at, compose_up, is_responding
@@ -62,6 +63,24 @@ def test_the_example_serves_its_buckets_and_the_console(image: str) -> None:
         )
         assert [each["Name"] for each in client.list_buckets()["Buckets"]] == ["site", "uploads"]
         wait_until(shows_console, timeout_s=180, description="the console to respond")
+
+
+@pytest.mark.timeout(600)
+def test_three_of_four_nodes_serve_after_they_return_with_other_addresses(image: str) -> None:
+    (port, console_port), body = free_ports(2), bytes(range(256)) * 8192
+    ports = {"RUCKET_PORT": str(port), "RUCKET_CONSOLE_PORT": str(console_port)}
+    client = client_at(port)
+    with compose_up("minio-cluster", RUCKET_IMAGE=image, **ports) as compose:
+        wait_until(lambda: is_responding(client), timeout_s=240, description="the cluster to form")
+        client.create_bucket(Bucket="photos")
+        client.put_object(Bucket="photos", Key="cat", Body=body)
+
+        compose("down")
+        for name in ("minio3", "minio1", "minio2"):  # Docker assigns addresses in this order.
+            compose("up", "-d", name)
+
+        wait_until(lambda: is_responding(client), timeout_s=240, description="a majority")
+        assert client.get_object(Bucket="photos", Key="cat")["Body"].read() == body
 
 
 def test_a_shell_entrypoint_passes_the_usual_health_checks(

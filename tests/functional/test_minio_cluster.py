@@ -51,14 +51,16 @@ def _run_on_node(directory: Path, port: int, password: str, *arguments: str) -> 
 
 
 @contextmanager
-def _running(directory: Path, port: int, password: str, **variables: str) -> Iterator[list[Any]]:
-    """Starts the nodes, and yields an S3 client for each."""
-    urls = _urls(directory)
+def _running(
+    directory: Path, port: int, password: str, hosts=_HOSTS, order=(0, 1, 2), **variables: str
+) -> Iterator[list[Any]]:
+    """Starts the nodes, and yields an S3 client for each. The drives keep their first paths."""
+    urls = [_urls(directory)[each].replace(_HOSTS[each], hosts[each], 1) for each in order]
     variables |= _variables(directory, password)
     (directory / "rucket.toml").touch()
     with (directory / "log").open("ab") as log, ExitStack() as stack:
         servers = []
-        for host in _HOSTS:
+        for host in hosts:
             arguments = ["server", "--address", f"{host}:{port}", *urls]
             servers.append(
                 ForkedRucket(
@@ -74,7 +76,7 @@ def _running(directory: Path, port: int, password: str, **variables: str) -> Ite
                     httpx.get(
                         f"http://{host}:{port}/minio/health/cluster", trust_env=False
                     ).is_success
-                    for host in _HOSTS
+                    for host in hosts
                 )
             except httpx.TransportError:
                 return False
@@ -83,7 +85,7 @@ def _running(directory: Path, port: int, password: str, **variables: str) -> Ite
         keys = {"aws_access_key_id": "minio", "aws_secret_access_key": password}
         yield [
             boto3.client("s3", "us-east-1", endpoint_url=f"http://{host}:{port}", **keys)
-            for host in _HOSTS
+            for host in hosts
         ]
 
 
@@ -107,3 +109,22 @@ def test_the_nodes_form_a_cluster_that_survives_a_new_root_password_and_is_backe
     with _running(other, port, "other-password") as clients:
         _run_on_node(other, port, "other-password", "restore", str(tmp_path / "backup"))
         assert clients[0].get_object(Bucket="photos", Key="cat")["Body"].read() == body
+
+
+@pytest.mark.slow
+def test_the_nodes_keep_their_names_when_their_urls_change(tmp_path, monkeypatch) -> None:
+    moved = ("127.0.72.30", "127.0.72.4", "127.0.72.9")
+    monkeypatch.setenv("no_proxy", ",".join(_HOSTS + moved))
+    (port,), body = free_ports(1), os.urandom(2 << 20)
+    with _running(tmp_path, port, "a-password", MINIO_DEFAULT_BUCKETS="photos") as clients:
+        clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
+        clients[0].put_object(Bucket="photos", Key="cat", Body=body)
+
+    with (
+        pytest.raises(AssertionError, match="list the changed URLs in the order"),
+        _running(tmp_path, port, "a-password", moved, order=(1, 2, 0)),
+    ):
+        pass
+    for hosts in (moved, (*_HOSTS[:2], moved[2])):
+        with _running(tmp_path, port, "a-password", hosts) as clients:
+            assert clients[2].get_object(Bucket="photos", Key="cat")["Body"].read() == body

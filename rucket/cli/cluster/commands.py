@@ -23,7 +23,9 @@ from rucket.cli.command_group import command_group
 from rucket.cli.output.tolerance_text import print_tolerance
 from rucket.cli.server_options import ConfirmedOption
 from rucket.console.formatting import format_bytes, format_duration
+from rucket.model.encoding.bind_address import BindAddress, parse_peer_address
 from rucket.model.errors import ConfigurationError
+from rucket.net.cluster.host_members import resolve
 from rucket.recovery.leave_cluster import keep_only_blobs, leave_cluster
 
 app = command_group(
@@ -183,16 +185,37 @@ def add_node(
 
     Start the new server with the same settings as the other nodes, and make sure that its
     cluster.peers also lists the new server itself. The node receives its share of the objects in
-    the background.
+    the background. A host name is resolved on this machine.
     """
     name, equals, address = node.partition("=")
     if not equals:
         raise ConfigurationError(
             f"{node!r} must have the form NAME=HOST:PORT. Use a value such as node-4=10.0.0.4:9002"
         )
-    body = {"name": name, "address": address, "may_vote": may_vote, "dry_run": is_planned}
+    body = {
+        "name": name,
+        "address": _resolved(address),
+        "may_vote": may_vote,
+        "dry_run": is_planned,
+    }
     response = common.connect().request("POST", "nodes", body=body, prefix=CLUSTER_PREFIX)
     _print_change(response, "has been added to the cluster", common.output)
+
+
+def _resolved(address: str) -> str:
+    """Replaces a host name with its IP address. The server reports any other error."""
+    try:
+        host, port, is_name = parse_peer_address(address)
+    except ValueError:
+        return address
+    if not is_name:
+        return address
+    if not (found := resolve(host)):
+        raise ConfigurationError(
+            f"{host} has no address on this machine. Start the new server first, and copy the "
+            "add-node command from its log"
+        )
+    return str(BindAddress(found[0], port))
 
 
 @app.command("remove-node", epilog=_REMOVE_EPILOG)

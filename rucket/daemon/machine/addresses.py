@@ -9,10 +9,12 @@ from __future__ import annotations
 import socket
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.encoding.bind_address import PORT_MAX, BindAddress, parse_bind_address
 from rucket.model.errors import OperatingError
+from rucket.net.sockets.shared_ports import bind_shared
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -70,31 +72,14 @@ def _reserve_free_ports(count: int, stack: ExitStack) -> BindAddress:
     )
 
 
-def bind_shared(address: BindAddress, *, reuses_address: bool = True) -> socket.socket:
-    """Returns a bound socket for a port that all gateways share. It does not listen yet.
-
-    Raises:
-        OSError: the address is in use.
-    """
-    is_ipv6 = ":" in address.host
-    with ExitStack() as stack:
-        bound = stack.enter_context(socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET))
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, reuses_address)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        if is_ipv6:  # as `socket.create_server` does
-            bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        bound.bind((address.host, address.port))
-        stack.pop_all()
-    return bound
-
-
-def reserve_shared(address: BindAddress) -> socket.socket:
+def reserve_shared(address: BindAddress, *, is_dual_stack: bool = False) -> socket.socket:
     """Returns a socket that makes a second server refuse the port before any gateway listens.
 
     Raises:
         OSError: the address is in use.
     """
+    bind = partial(bind_shared, address.host, address.port, is_dual_stack=is_dual_stack)
     try:
-        return bind_shared(address, reuses_address=False)
+        return bind(reuses_address=False)
     except OSError:  # Connections of another program that used the port are in TIME_WAIT.
-        return bind_shared(address)
+        return bind()

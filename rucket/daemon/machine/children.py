@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.child import notify_supervisor
 from rucket.daemon.handshake import READY, REFUSED, ExitCode, exit_code_of
-from rucket.daemon.machine.addresses import bind_shared
+from rucket.daemon.machine.metadata_move import move_metadata
 from rucket.daemon.machine.metrics import MachineMetrics
 from rucket.daemon.machine.node_settings import forget_replaced_devices, node_settings
 from rucket.daemon.machine_board import Service
@@ -22,6 +22,7 @@ from rucket.daemon.siblings import SIBLINGS, stop_listening
 from rucket.datadir.machine_records import RECORD_NAME
 from rucket.disk.os_disk import require_marker
 from rucket.model.errors import OperatingError
+from rucket.net.sockets.shared_ports import bind_shared
 from rucket.observe.log import set_process_name, set_process_scope
 from rucket.observe.metrics.endpoint import serve_metrics
 
@@ -141,6 +142,8 @@ class Node(Child):
             SIBLINGS.prepare(self.name, self._listeners, self._barrier, self._board)
             for device in plan.devices:
                 require_marker(device.parent / RECORD_NAME)
+            if plan.previous_data_dir is not None:
+                move_metadata(plan.previous_data_dir, plan.data_dir)
             forget_replaced_devices(store, plan)
             metrics = addresses.metrics[self.name]
             own = node_settings(settings, store, plan, addresses.peers, metrics)
@@ -149,7 +152,10 @@ class Node(Child):
         self.plan = plan
         self._board.forget_node(self.name)
         for name, (position, address) in self._gateways.items():
-            self._listeners[name] = position, bind_shared(address)
+            bound = bind_shared(
+                address.host, address.port, is_dual_stack=settings.server.dual_stack
+            )
+            self._listeners[name] = position, bound
         self.fork(main, now, [each.fileno() for _, each in self._listeners.values()])
 
     def kill(self, now: float) -> None:

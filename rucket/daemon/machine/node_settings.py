@@ -13,8 +13,10 @@ from typing_extensions import override
 from rucket.cluster.erasure import Profile  # noqa: TC001 -- pydantic evaluates the annotation
 from rucket.cluster.placement import FragmentsPer
 from rucket.config.cluster import ClusterSettings
+from rucket.config.default_sizes import MemoryShare, default_workers
 from rucket.config.storage import DeviceSettings
 from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.machine_records import DATA_NAME
 from rucket.disk.os_disk import OsDisk
 from rucket.model import layout
 from rucket.model.errors import DataDirectoryError
@@ -75,6 +77,7 @@ class NodePlan:
         absent: the name of the blob directory on each of its other disks.
         old: the directories that may hold blobs of the node's previous devices.
         device_changes: see `Rebuilding.device_changes`. 0 for all nodes but the first.
+        previous_data_dir: the data directory on the disk that the node's first disk has replaced.
     """
 
     name: str
@@ -83,6 +86,7 @@ class NodePlan:
     absent: tuple[str, ...]
     old: tuple[Path, ...] = ()
     device_changes: int = 0
+    previous_data_dir: Path | None = None
 
 
 def plan_node(
@@ -105,6 +109,12 @@ def plan_node(
         # The devices of the single server belong to the first node, on whichever disk they are.
         roots = [*sources, *(paths.values() if store.disks[0].first_generation > 1 else ())]
         old += [each for root in roots for each in (root, root / "blobs")]
+    previous = (
+        path / DATA_NAME
+        for path, it in sources.items()
+        if (it.number, it.generation + 1) == (numbers[0], store.disks[numbers[0]].generation)
+        and not it.has_missed_recovery(store)
+    )
     return NodePlan(
         name,
         store.data_dir(numbers[0], paths[numbers[0]]),
@@ -112,13 +122,23 @@ def plan_node(
         tuple(store.device(each, Path()).name for each in numbers if each not in paths),
         tuple(sorted(set(old))),
         0 if numbers[0] else device_changes,
+        next(previous, None),
     )
 
 
 def worker_count(settings: Settings, store: Store, name: str) -> int:
     """Returns a node's share of the gateway processes. Every node needs at least one."""
     names = list(store.layout.nodes)
-    return max(1, len(range(names.index(name), settings.server.workers, len(names))))
+    total = settings.server.workers
+    if "workers" not in settings.server.model_fields_set:
+        total = default_workers(len(names))
+    return max(1, len(range(names.index(name), total, len(names))))
+
+
+def memory_share(settings: Settings, store: Store) -> MemoryShare:
+    """Returns the processes of all nodes of the machine."""
+    names = store.layout.nodes
+    return MemoryShare(sum(worker_count(settings, store, name) for name in names), len(names))
 
 
 def node_settings(
@@ -143,7 +163,7 @@ def node_settings(
     workers = worker_count(settings, store, plan.name)
     return settings.model_copy(
         update={
-            "server": settings.server.model_copy(update={"workers": workers}),
+            "server": settings.server.for_node(workers, memory_share(settings, store)),
             "storage": settings.storage.model_copy(update=storage),
             "auth": settings.auth.with_generated_sealing_key(store.sealing_key),
             "metrics": settings.metrics.model_copy(

@@ -43,7 +43,14 @@ POLL_INTERVAL_S: Final = 1.0
 JOIN_WARNING_DELAY_S: Final = 60.0
 """All configured nodes normally join a new cluster within this time."""
 
+WAITING_WARNING_DELAY_S: Final = 10.0
+
 _logger = logging.getLogger(__name__)
+
+
+def add_node_command(name: str, address: object) -> str:
+    """Returns the command that admits a new node."""
+    return f"rucket cluster add-node {name}={address}"
 
 
 def all_nodes(index: IndexReader, cluster: ClusterSettings) -> list[ClusterNode]:
@@ -144,6 +151,7 @@ async def publish_node_settings(
     is_new: bool | None = None
     started_s: float | None = None
     reported: PlacementChoice | None = None
+    waiting_until_s = context.clock.monotonic_s() + WAITING_WARNING_DELAY_S
     while True:
         try:
             with index.snapshot() as snapshot:
@@ -160,6 +168,14 @@ async def publish_node_settings(
             if version < HOST_DOMAINS_VERSION:  # older nodes cannot parse the host level
                 location = without_host(location)
             desired = ChangeClusterNode(b"", name, address, location, cluster.weight)
+            if name not in nodes and context.clock.monotonic_s() > waiting_until_s:
+                waiting_until_s = math.inf  # warn only once
+                _logger.warning(
+                    "this node has not joined a cluster yet. A new cluster forms once all of its "
+                    "nodes are running. To add this node to an existing cluster, run `%s` on one "
+                    "of that cluster's nodes",
+                    add_node_command(name, address),
+                )
             if name in nodes and started_s is None:
                 started_s = context.clock.monotonic_s()
             elif (

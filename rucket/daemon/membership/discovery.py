@@ -21,11 +21,12 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from pydantic import PrivateAttr, ValidationError
 from typing_extensions import override
 
-from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member
+from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member, describe_collision
 from rucket.config.discovery import Ec2Source, HostsSource, parse_source
+from rucket.daemon.membership.cluster_nodes import add_node_command
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
-from rucket.model.encoding.bind_address import BindAddress
+from rucket.model.encoding.bind_address import BindAddress, ports_collide
 from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
@@ -50,6 +51,9 @@ if TYPE_CHECKING:
 
 POLL_INTERVAL_S: Final = 1.0
 RECHECK_INTERVAL_S: Final = 10.0
+
+NOWHERE: Final = BindAddress("127.0.0.1", 1)
+"""The address of an absent node whose last address belongs to another node. It refuses at once."""
 
 MemberAddresses = dict[str, BindAddress]
 
@@ -91,6 +95,10 @@ class DiscoveredCluster(ClusterSettings):
         found._registry, found._cached_members, found._configured = registry, members, configured
         return found
 
+    @override
+    def _check_ports(self) -> None:
+        """Accepts any addresses, because those of absent nodes may be outdated or `NOWHERE`."""
+
     @property
     @override
     def members(self) -> MemberAddresses:
@@ -119,7 +127,7 @@ class DiscoveredCluster(ClusterSettings):
         """
         assert self._configured is not None, "the constructor `of` sets this attribute"
         assert self._registry is not None, "the constructor `of` sets this attribute"
-        return MemberWatch(build_finder(self._configured), self._registry)
+        return MemberWatch(build_finder(self._configured), self._registry, self.node_id)
 
 
 def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None]) -> Settings:
@@ -147,8 +155,12 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
         members = await_members(
             finder, requested.expect_nodes, requested.discover_timeout_s, clock, sleep
         )
+        if collision := describe_collision(members):
+            raise ConfigurationError(
+                f"the nodes found by cluster.discover do not form a valid cluster: {collision}"
+            )
     else:
-        members = MemberWatch(finder, registry).check()
+        members = MemberWatch(finder, registry, requested.node_id or _host_name()).check()
         if len(members) != requested.expect_nodes:
             _log.warning(
                 "cluster.expect_nodes is ignored, because it applies only to the first start of "
@@ -249,7 +261,8 @@ def await_members(
 class MemberWatch:
     """Compares the advertised node addresses with the recorded addresses."""
 
-    def __init__(self, finder: MemberFinder, registry: MemberRegistry) -> None:
+    def __init__(self, finder: MemberFinder, registry: MemberRegistry, own: str = "") -> None:
+        self._own = own
         self._finder = finder
         self._registry = registry
         self._unknown_nodes: list[str] = []
@@ -270,13 +283,17 @@ class MemberWatch:
         found, problems = _poll(self._finder)
         if problems:
             _log.debug("discovery has not found all nodes yet", reason="; ".join(problems))
-        unknown_nodes = sorted(found.keys() - known.keys() - set(added))
+        taken = {found[name] for name in found.keys() & known.keys()}
+        unknown_nodes = sorted(
+            name for name in found.keys() - known.keys() - set(added) if found[name] not in taken
+        )
         if unknown_nodes and unknown_nodes != self._unknown_nodes:
             _log.warning(
                 "ignoring discovered nodes that do not belong to the cluster",
                 others=unknown_nodes,
                 members=sorted(known),
                 missing=sorted(known.keys() - found.keys()),
+                to_add_them="; ".join(add_node_command(it, found[it]) for it in unknown_nodes),
             )
         self._unknown_nodes = unknown_nodes
         free_slots = NODE_COUNT_MAX - len(known)
@@ -293,6 +310,10 @@ class MemberWatch:
                     before=str(known[name]),
                     address=str(address),
                 )
+        for name in sorted(known.keys() - found.keys() - {self._own}):
+            if any(ports_collide(known[name], found[each]) for each in names):
+                _log.warning("another node has the last address of an absent node", member=name)
+                moved[name] = NOWHERE
         if moved:
             known |= moved
             self._registry.write(known)
@@ -335,7 +356,7 @@ def _local_node_name(node_id: str, members: MemberAddresses) -> str:
     Raises:
         ConfigurationError: no discovered node matches.
     """
-    host_name = socket.gethostname().partition(".")[0].lower()
+    host_name = _host_name()
     local_names = (
         [] if node_id else [name for name, each in members.items() if is_local_address(each.host)]
     )
@@ -350,6 +371,10 @@ def _local_node_name(node_id: str, members: MemberAddresses) -> str:
         f"this server's name, {node_id or host_name!r}, is not among the discovered nodes "
         f"({', '.join(members)}): set cluster.node_id (--node-id) to the correct name"
     )
+
+
+def _host_name() -> str:
+    return socket.gethostname().partition(".")[0].lower()
 
 
 def _listen_address(local_address: BindAddress) -> BindAddress:

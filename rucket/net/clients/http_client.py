@@ -394,6 +394,12 @@ class HttpClient:
             connection.close()
         return None
 
+    def connect_patiently(self, timeout_s: float) -> Connection:
+        """Like `connect`, but the handshake and each later read or write may take `timeout_s`."""
+        sock = self.open_socket()
+        sock.settimeout(timeout_s)
+        return self._connection_over(sock)
+
     def connect(self) -> Connection:
         """Opens a new connection. Resolves the host again, and tries each of its addresses.
 

@@ -184,7 +184,7 @@ class Connection(asyncio.BufferedProtocol):
         self._transport = cast("asyncio.Transport", transport)  # uvloop does not subclass it
         peer = transport.get_extra_info("peername")
         if self._client is None and isinstance(peer, tuple):
-            self._client = (peer[0], peer[1])
+            self._client = (peer[0].removeprefix("::ffff:"), peer[1])  # from a dual-stack socket
         if transport.get_extra_info("sslcontext") is not None:
             self._scheme = "https"
             tls = transport.get_extra_info("ssl_object")

@@ -12,6 +12,7 @@ from rucket.net.http.connection import Connection
 from rucket.net.http.early_refusal import EarlyRefusal
 from rucket.net.http.handshake_listener import HandshakeListener
 from rucket.net.http.response_head import DateHeader
+from rucket.net.sockets.shared_ports import bind_shared
 
 if TYPE_CHECKING:
     import ssl
@@ -107,13 +108,7 @@ class HttpServer:
         """
         # The event loop's own server accepts only one connection per iteration. The clients of a
         # busy server would wait in the listen queue, where they cannot be prioritized or refused.
-        sock = socket.create_server(
-            (host, port),
-            family=socket.AF_INET6 if ":" in host else socket.AF_INET,
-            backlog=_BACKLOG,
-            reuse_port=True,
-        )
-        return self.listen_on(sock, tls, proxies, refusals)
+        return self.listen_on(bind_shared(host, port), tls, proxies, refusals)
 
     def listen_on(
         self,

@@ -45,3 +45,21 @@ def test_a_small_container_serves_fewer_requests_at_once(monkeypatch, memory_mib
     monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(1, memory_mib * MIB))
 
     assert ServerSettings(**given).requests_in_flight_max == expected
+
+
+def test_the_nodes_of_a_machine_share_one_limit(monkeypatch):
+    monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(64, 2048 * MIB))
+
+    node = ServerSettings().for_node(1, default_sizes.MemoryShare(worker_count=5, node_count=5))
+
+    assert default_sizes.default_workers(node_count=5) == 4
+    assert node.body_memory_bytes_max == node.memory_share.buffer_bytes(1 << 30) == 54 * MIB
+
+
+@pytest.mark.parametrize(("node_count", "is_short"), [(1, False), (3, True)])
+def test_a_limit_that_cannot_be_enough_is_described(monkeypatch, node_count, is_short):
+    monkeypatch.setattr(default_sizes, "read_limits", lambda: ContainerLimits(1, 400 * MIB))
+
+    shortage = default_sizes.MemoryShare(node_count, node_count).describe_shortage()
+
+    assert ("is 400 MiB, but this server needs at least" in shortage) == is_short

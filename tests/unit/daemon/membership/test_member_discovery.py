@@ -166,6 +166,18 @@ def test_a_member_that_has_moved_is_reached_there_at_once(finder, tmp_path) -> N
     assert _start(tmp_path).members["node-2"] == BindAddress("127.0.0.2", 9021)
 
 
+def test_a_node_may_take_the_last_address_of_an_absent_node(finder, tmp_path) -> None:
+    _start(tmp_path)
+    finder.looks = [{"node-1": THREE["node-1"], "node-2": THREE["node-3"]}]
+
+    members = _start(tmp_path).members
+
+    assert members["node-2"] == BindAddress(*THREE["node-3"])
+    assert members["node-3"] == discovery.NOWHERE
+    finder.looks = [{**THREE, "node-2": THREE["node-3"], "node-3": THREE["node-2"]}]
+    assert _start(tmp_path).members["node-3"] == BindAddress(*THREE["node-2"])
+
+
 def test_a_node_that_was_added_later_is_followed_as_well(finder, tmp_path) -> None:
     """Once the cluster has it: a name that is only announced is still nobody's."""
     found = _start(tmp_path)

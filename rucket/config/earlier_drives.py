@@ -1,0 +1,51 @@
+"""Recognizes a store that was created when the command took precedence over MinIO's variables."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import unquote, urlsplit
+
+from rucket.datadir.data_directory import DataDirectory
+from rucket.datadir.machine_disks import inspect_disk
+from rucket.datadir.machine_records import RECORD_NAME
+from rucket.disk.os_disk import OsDisk
+from rucket.model.errors import OperatingError
+from rucket.store.blobs.device_preparation import read_registry
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+
+def holds_earlier_store(old: Sequence[str], new: Sequence[str]) -> bool:
+    """Returns whether the drives `old` hold a store that the drives `new` cannot have created."""
+    old_paths, new_paths = ({_path_of(each) for each in drives} for drives in (old, new))
+    found = next((path for path in map(_path_of, old) if _holds_store(path)), None)
+    if found is None:
+        return False
+    if not any(map(_holds_store, new_paths)):
+        return True
+    if found not in new_paths:  # Both orders have a store, and the server last used this one.
+        return True
+    directory = DataDirectory(str(found), OsDisk())
+    if (record := inspect_disk(found).record) is not None:
+        is_cluster = any("://" in each for each in new)
+        return is_cluster or len(record.store.disks) == len(old_paths) != len(new_paths)
+    if os.path.lexists(directory.members) != any("://" in each for each in new):
+        return True
+    with suppress(OperatingError):  # The server reports an unreadable registry.
+        devices = [Path(each.path) for each in read_registry(directory.disk, directory.devices)]
+        is_within_old = all(any(map(each.is_relative_to, old_paths)) for each in devices)
+        return is_within_old and old_paths != new_paths and not os.path.lexists(directory.members)
+    return False
+
+
+def _path_of(drive: str) -> Path:
+    return Path(unquote(urlsplit(drive).path) if "://" in drive else drive).absolute()
+
+
+def _holds_store(path: Path) -> bool:
+    index = DataDirectory(str(path), OsDisk()).index
+    return os.path.lexists(path / RECORD_NAME) or os.path.lexists(index)

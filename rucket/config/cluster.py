@@ -94,6 +94,8 @@ class ClusterSettings(Section):
             service), ``hosts:NAME=HOST:PORT,...`` (a list with host names) or ``ec2:TAG=VALUE``
             (tagged instances, see ``cluster.ec2``). With discovery, `node_id` defaults to the host
             name.
+        discover_names: whether to ask each discovered address for the name of its node, instead of
+            relying on the name in the source. MinIO's URLs enable this setting.
         expect_nodes: number of nodes that `discover` must find before the cluster bootstraps.
         discover_timeout_s: time allowed for discovery on the first start.
         dns_server: address and port of the DNS server for discovery. Default: the system resolver.
@@ -145,6 +147,7 @@ class ClusterSettings(Section):
     secret: SharedSecret | None = None
     peer_keys: PeerKeys = NO_PEER_KEYS
     discover: str = ""
+    discover_names: bool = False
     expect_nodes: int = Field(default=3, ge=NODE_COUNT_MIN, le=NODE_COUNT_MAX)
     discover_timeout_s: float = Field(default=300.0, ge=1, le=86_400)
     dns_server: str = ""

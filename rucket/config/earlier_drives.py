@@ -37,9 +37,16 @@ def holds_earlier_store(old: Sequence[str], new: Sequence[str]) -> bool:
         return True
     with suppress(OperatingError):  # The server reports an unreadable registry.
         devices = [Path(each.path) for each in read_registry(directory.disk, directory.devices)]
-        is_within_old = all(any(map(each.is_relative_to, old_paths)) for each in devices)
-        return is_within_old and old_paths != new_paths and not os.path.lexists(directory.members)
+        paths = old_paths | new_paths
+        used = {found} | {path for path in paths if any(it.is_relative_to(path) for it in devices)}
+        return used == old_paths != new_paths and not os.path.lexists(directory.members)
     return False
+
+
+def other_store(old: Sequence[str], new: Sequence[str]) -> Path | None:
+    """Returns a drive that only `new` names, and that also holds a store."""
+    paths = (each for each in map(_path_of, new) if each not in map(_path_of, old))
+    return next(filter(_holds_store, paths), None)
 
 
 def _path_of(drive: str) -> Path:

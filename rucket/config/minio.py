@@ -21,7 +21,7 @@ from pydantic import SecretStr, ValidationError
 from rucket.config import minio_cluster
 from rucket.config.cluster import NODE_COUNT_MAX
 from rucket.config.declare import BucketDeclaration
-from rucket.config.earlier_drives import holds_earlier_store
+from rucket.config.earlier_drives import holds_earlier_store, other_store
 from rucket.config.parity import PARITY_VARIABLE, with_parity
 from rucket.config.settings import (
     DEFAULT_SECRET_ACCESS_KEY,
@@ -367,12 +367,14 @@ def _drives_of_urls(
     stored = minio_cluster.stored_names(nodes, node)
     if node in stored:
         warnings.append(
-            f"The URLs have changed, and this node keeps its name {stored[node]}. A node with "
-            "empty drives cannot know the names. Give it its name in cluster.node_id, and set "
+            f"This node's address has changed, and the node keeps its name {stored[node]}. Restart "
+            "the other nodes with the same URLs. If this node ever starts with empty drives, set "
+            f"cluster.node_id to {stored[node]}, and set "
             f"cluster.discover to {minio_cluster.discovery_source(nodes, stored)}"
         )
     cluster: dict[str, object] = {
         "discover": minio_cluster.discovery_source(nodes, stored, also_new=node not in stored),
+        "discover_names": True,
         "expect_nodes": len(nodes),
         "node_id": stored.get(node, node.name),
         "location": minio_cluster.location_of(node, nodes),
@@ -458,6 +460,11 @@ def _drive_arguments(
         f"would use the drives in {name}. Remove the variable to keep this store. To use those "
         "drives instead, copy the objects to a new deployment."
     )
+    if other := other_store(old, new):
+        warnings.append(
+            f"{other} also holds a store, which this server does not open. To open that store "
+            f"instead, move {old[0]} aside and keep {name}."
+        )
     return earlier
 
 

@@ -167,27 +167,22 @@ def find_local_node(nodes: Sequence[MinioNode], bind: BindAddress, node_id: str)
 
 
 def stored_names(nodes: Sequence[MinioNode], local: MinioNode) -> dict[MinioNode, str]:
-    """Returns the first name of each node whose URL has changed since this node's first start.
+    """Returns the name of each node whose URL no longer gives that name.
 
-    The unknown URLs take the names that no URL has any more, in their order. All nodes have the
-    same URLs, so they agree on the result.
-
-    Raises:
-        ConfigurationError: that order would give this node the name of another node.
+    This node's name comes from its drive. The other names are guesses: the unknown URLs take the
+    names that no URL has any more, in their order. `cluster.discover_names` corrects the guesses.
     """
-    directory, known = DataDirectory(str(local.drives[0]), OsDisk()), set[str]()
+    directory, known, own = DataDirectory(str(local.drives[0]), OsDisk()), set[str](), ""
     with suppress(OperatingError):  # The server reports an unreadable registry.
-        known = set(MemberRegistry(directory.disk, directory.members).read())
+        registry = MemberRegistry(directory.disk, directory.members)
+        known = set(registry.read())
+        own = registry.read_own_name() or stored_node_name(directory, directory.disk)
     vacant = sorted(known - {each.name for each in nodes}, key=_natural_order)
-    names = dict(zip((each for each in nodes if each.name not in known), vacant, strict=False))
-    own = stored_node_name(directory, directory.disk) if names else ""
-    if own and own != names.get(local, local.name):
-        raise ConfigurationError(
-            f"the URLs have changed, and {local.drives[0]} belongs to the node {own}, which does "
-            "not match its position among the URLs. On all nodes, list the changed URLs in the "
-            f"order of these nodes: {', '.join(vacant)}. Do not reuse another node's previous host"
-        )
-    return names
+    names = {each: each.name for each in nodes}
+    names.update(zip((each for each in nodes if each.name not in known), vacant, strict=False))
+    if own in known:
+        names |= {each: names[local] for each in nodes if names[each] == own} | {local: own}
+    return {node: name for node, name in names.items() if name != node.name}
 
 
 def _natural_order(name: str) -> list[tuple[str, int]]:
@@ -209,7 +204,7 @@ def discovery_source(
     """
     names = names or {}
     named = [(names.get(node, node.name), node) for node in nodes]
-    named += [(node.name, node) for node in names if also_new]
+    named += [(each.name, each) for each in names if also_new and each.name not in names.values()]
     entries = (f"{name}={node.address._replace(port=node.cluster_port)}" for name, node in named)
     return f"hosts:{','.join(entries)}"
 

@@ -23,6 +23,7 @@
     quarantine/          corrupt blobs, each with a report
     state/scrub.json     the scrubber's position
     state/members.json   the cluster nodes found by discovery
+    state/name.json      this node's name among those nodes
     state/clock.json     the last time at which the clock was trusted
     state/deletions.json  the log position up to which deletions have been repeated
     state/damage.json    a request to set aside corrupt metadata

@@ -15,6 +15,7 @@ import posixpath
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.model.encoding.bind_address import BindAddress, parse_bind_address
+from rucket.model.errors import CorruptionError
 from rucket.store.small_documents import DocumentFormat
 
 if TYPE_CHECKING:
@@ -38,6 +39,8 @@ MEMBERS: Final = DocumentFormat[dict[str, BindAddress]](
     _decode,
 )
 
+OWN_NAME: Final = DocumentFormat[str](MEMBER_REGISTRY_FORMAT_VERSION, "name", str, str)
+
 
 class MemberRegistry:
     """Reads and writes the node registry file. All methods block."""
@@ -45,6 +48,7 @@ class MemberRegistry:
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
         self._path = path
+        self._name_path = posixpath.join(posixpath.dirname(path), "name.json")
 
     def read(self) -> dict[str, BindAddress]:
         """Returns the last known address of each node. Empty before the first start.
@@ -66,3 +70,15 @@ class MemberRegistry:
         """
         self._disk.make_directory(posixpath.dirname(self._path))
         MEMBERS.write(self._disk, self._path, dict(members))
+
+    def read_own_name(self) -> str:
+        """Returns the name of this node's last start, or an empty string if it is not known."""
+        try:
+            return OWN_NAME.read(self._disk, self._name_path)
+        except (FileNotFoundError, CorruptionError):
+            return ""
+
+    def write_own_name(self, name: str) -> None:
+        """Records this node's name beside the registry, and raises the errors of `write`."""
+        if name != self.read_own_name():
+            OWN_NAME.write(self._disk, self._name_path, name)

@@ -124,7 +124,7 @@ LOG_CURSORS: Final = Layout(r"(?:copies|events)\.json")
 ACCESS_LOGS: Final = Layout(f"[0-9]{{15}}-{_hex(16)}")
 BUCKET_SIZES: Final = Layout(r"[0-9]+\.v1")
 _STATE: Final = Layout(
-    _replaceable(r"(?:scrub|members|deletions|clock|damage|index-repair)\.json|garbage\.lock"),
+    _replaceable(r"(?:scrub|members|name|deletions|clock|damage|index-repair)\.json|garbage\.lock"),
     {
         "cursors": Layout(_replaceable(LOG_CURSORS.files)),
         "access-logs": ACCESS_LOGS,

@@ -120,11 +120,8 @@ def test_the_nodes_keep_their_names_when_their_urls_change(tmp_path, monkeypatch
         clients[0].get_waiter("bucket_exists").wait(Bucket="photos")
         clients[0].put_object(Bucket="photos", Key="cat", Body=body)
 
-    with (
-        pytest.raises(AssertionError, match="list the changed URLs in the order"),
-        _running(tmp_path, port, "a-password", moved, order=(1, 2, 0)),
-    ):
-        pass
-    for hosts in (moved, (*_HOSTS[:2], moved[2])):
-        with _running(tmp_path, port, "a-password", hosts) as clients:
-            assert clients[2].get_object(Bucket="photos", Key="cat")["Body"].read() == body
+    shifted, swapped = (*moved[1:], _HOSTS[0]), (_HOSTS[1], _HOSTS[0], _HOSTS[2])
+    for hosts, order in ((moved, (1, 2, 0)), (shifted, (0, 1, 2)), (swapped, (1, 0, 2))):
+        with _running(tmp_path, port, "a-password", hosts, order) as clients:
+            for client in clients:
+                assert client.get_object(Bucket="photos", Key="cat")["Body"].read() == body

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import socket
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from pydantic import PrivateAttr, ValidationError
@@ -37,7 +38,10 @@ from rucket.model.errors import (
 from rucket.model.records import NodeState
 from rucket.net.cluster.ec2_members import Ec2MemberFinder
 from rucket.net.cluster.host_members import HostMemberFinder, is_local_address
+from rucket.net.cluster.member_identity import MemberIdentity
+from rucket.net.cluster.named_members import NamedMemberFinder, ask_name
 from rucket.observe.log import get_logger
+from rucket.runtime.system import SystemClock
 from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
@@ -118,6 +122,9 @@ class DiscoveredCluster(ClusterSettings):
         assert self._registry is not None, "the constructor `of` sets this attribute"
         if not self._registry.read():
             self._registry.write(self._cached_members)
+        if self.discover_names:
+            with suppress(StorageFullError):  # A node with a full disk must start.
+                self._registry.write_own_name(self.node_id)
 
     def watch(self) -> MemberWatch:
         """Returns a watcher that detects changed node addresses.
@@ -127,7 +134,7 @@ class DiscoveredCluster(ClusterSettings):
         """
         assert self._configured is not None, "the constructor `of` sets this attribute"
         assert self._registry is not None, "the constructor `of` sets this attribute"
-        return MemberWatch(build_finder(self._configured), self._registry, self.node_id)
+        return MemberWatch(_correcting_finder(self._configured), self._registry, self.node_id)
 
 
 def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None]) -> Settings:
@@ -144,7 +151,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
     if not requested.discover:
         return settings
     registry = MemberRegistry(OsDisk(), settings.storage.directory.members)
-    finder = build_finder(requested)
+    finder = _correcting_finder(requested)
     try:
         is_first_start = not registry.read()
     except CorruptionError as error:
@@ -167,6 +174,12 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
                 "a cluster",
                 members=sorted(members),
             )
+    if isinstance(finder, NamedMemberFinder) and finder.twin is not None:
+        raise ConfigurationError(
+            f"the running node at {finder.twin[0]} already has this node's name, "
+            f"{requested.node_id}. If this node's drives are a copy of that node's drives, mount "
+            "the right drives. If they are empty, give this node a host that no node has had"
+        )
     cluster = DiscoveredCluster.of(requested, members, registry)
     _log.info(
         "discovered the cluster's nodes",
@@ -191,6 +204,16 @@ def write_members(settings: Settings) -> None:
         with suppress(StorageFullError):  # A node with a full disk must start, to allow deletes.
             registry = MemberRegistry(OsDisk(), settings.storage.directory.members)
             registry.write(settings.cluster.members)
+
+
+def _correcting_finder(cluster: ClusterSettings) -> MemberFinder:
+    finder = build_finder(cluster)
+    if not cluster.discover_names:
+        return finder
+    assert cluster.secret is not None, "a cluster node has a secret"
+    own, keys = cluster.node_id or _host_name(), [it.get_secret_value() for it in cluster.peer_keys]
+    identity = MemberIdentity(own, cluster.secret.get_secret_value(), SystemClock(), peer_keys=keys)
+    return NamedMemberFinder(finder, own, partial(ask_name, identity))
 
 
 def build_finder(cluster: ClusterSettings) -> MemberFinder:

@@ -40,7 +40,7 @@ Any one of them is sufficient. By default, an action permits only itself.
 _GUARDED_BY: Final = _table(
     DeleteBucketWebsite="PutBucketPolicy",
     ListTagsForResource="GetBucketTagging",
-    PutBucketAbac="PutBucketPolicy",
+    PutBucketAbac="PutBucketPolicy PutBucketTagging",
     PutBucketAcl="PutBucketPolicy",
     PutBucketLogging="PutBucketPolicy",
     PutBucketOwnershipControls="PutBucketPolicy",

@@ -63,6 +63,21 @@ def test_a_store_of_minios_order_keeps_all_of_its_drives():
     assert len(_translated("command", MINIO_VOLUMES="command other").settings.storage.devices) == 2
 
 
+def test_a_store_of_minios_order_ignores_the_further_drives_of_the_command():
+    _create_store(_translated("one", "two", MINIO_VOLUMES="one").settings.storage)
+
+    assert not _translated("one", "two", MINIO_VOLUMES="one").settings.storage.devices
+
+
+def test_a_store_that_an_earlier_store_hides_is_named_and_opens_as_advised(tmp_path):
+    for name in ("volume", "command"):
+        _create_store(_translated(name).settings.storage)
+
+    assert "volume also holds" in _translated("command", MINIO_VOLUMES="volume").warnings[1]
+    (tmp_path / "command").rename(tmp_path / "aside")
+    assert _translated("command", MINIO_VOLUMES="volume").settings.storage.data_dir.name == "volume"
+
+
 @pytest.mark.parametrize(
     ("word", "names"),
     [("sd{a...c}", "sda sdb sdc"), ("{09...0b}", "09 0a 0b"), ("{9...10}", "9 10")],

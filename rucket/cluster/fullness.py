@@ -52,10 +52,15 @@ def estimate_space_bytes(usage: DiskUsage) -> int:
     return replica_space_bytes(usage.size_bytes - usage.used_bytes, usage.size_bytes)
 
 
+def available_bytes(device: DeviceView) -> int:
+    """Returns the space of a device that new blobs may use, which is negative if it is full."""
+    budget = SpaceBudget(device.free_bytes, device.used_bytes + device.free_bytes)
+    return budget.available_bytes(Purpose.DATA)
+
+
 def is_full(device: DeviceView) -> bool:
     """Returns whether the remaining space of a device is reserved for deletions."""
-    budget = SpaceBudget(device.free_bytes, device.used_bytes + device.free_bytes)
-    return not budget.allows(Purpose.DATA)
+    return available_bytes(device) < 0
 
 
 def _budget_of(peer: BlobPeer) -> SpaceBudget | None:

@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
 from rucket.backup.scratch import clear_scratch
+from rucket.cluster.fullness import available_bytes
 from rucket.daemon.clock_watch import ClockWatch, trusted_time_file
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.device_monitor import start_device_monitor
@@ -150,7 +151,7 @@ async def _publish_jobs(
 
 
 def _serve_metrics(settings: Settings) -> MetricsServer:
-    devices = DeviceMetrics(DeviceWatch(str(settings.storage.data_dir)))
+    devices = DeviceMetrics(DeviceWatch(str(settings.storage.data_dir)), available_bytes)
     address = settings.metrics_address
     sources = [*build_metric_sources(settings), devices]
     return serve_metrics(address.host, address.port, sources, ACTIVITY.request_poll)

@@ -144,7 +144,7 @@ def check_open_files(settings: Settings) -> None:
 def warn_about_memory(share: MemoryShare) -> None:
     """Reports a memory limit that is too low. The server still starts, because it may stay idle."""
     if shortage := share.describe_shortage():
-        _log.error(shortage)
+        _log.error("the memory limit is too low", reason=shortage)
 
 
 def check_tls(settings: Settings) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 import msgspec
 
+from rucket.cluster.fullness import available_bytes
 from rucket.datadir.monitoring_files import STATUS_INTERVAL_S
 from rucket.datadir.run_files import RunFile
 from rucket.model.errors import OperatingError
@@ -138,7 +139,9 @@ class Monitor:
         This call blocks.
         """
         is_dormant = self._context.tasks.is_dormant()
-        readings = Readings.collect([*self._sources, DeviceMetrics(lambda: devices)])
+        readings = Readings.collect(
+            [*self._sources, DeviceMetrics(lambda: devices, available_bytes)]
+        )
         now_ms, state = self._context.clock.wall_ms(), self._state
         if is_dormant:
             self._dormant_usage = readings.usage()

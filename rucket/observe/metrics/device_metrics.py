@@ -32,10 +32,16 @@ class DeviceMetrics(Collector):
 
     Args:
         poll: returns the current device views. Runs on the metrics thread and must be cheap.
+        available_bytes: returns the space of a device that new blobs may use.
     """
 
-    def __init__(self, poll: Callable[[], Sequence[DeviceView]]) -> None:
+    def __init__(
+        self,
+        poll: Callable[[], Sequence[DeviceView]],
+        available_bytes: Callable[[DeviceView], int] = lambda device: device.free_bytes,
+    ) -> None:
         self._poll = poll
+        self._available_bytes = available_bytes
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
         """Yields the state, free space and used space of each device."""
@@ -55,13 +61,20 @@ class DeviceMetrics(Collector):
             "Used space on the device in bytes, including files that are not Rucket's.",
             labels=["device", "path"],
         )
+        available = GaugeMetricFamily(
+            "rucket_storage_device_available_bytes",
+            "Free space that new objects may use, in bytes. The rest is kept for deletes.",
+            labels=["device", "path"],
+        )
         for device in self._poll():
             labels = [str(device.number), device.path]
             for possible in DeviceState:
                 state.add_metric([*labels, possible.value], float(possible == device.state))
             free.add_metric(labels, device.free_bytes)
             used.add_metric(labels, device.used_bytes)
-        yield from (state, free, used)
+            if device.free_bytes + device.used_bytes:
+                available.add_metric(labels, max(0, self._available_bytes(device)))
+        yield from (state, free, used, available)
 
 
 class DataDirectoryMetrics:

@@ -111,6 +111,19 @@ def free_share_below(limit: float) -> Condition:
     return Condition(combined(free, used, free_share), f"{free}\n  / ({free} + {used}) < {limit}")
 
 
+def full_below(limit: float) -> Condition:
+    """Like `free_share_below`, but also matches a small device whose reserve exceeds the limit."""
+    low, metric = free_share_below(limit), "rucket_storage_device_available_bytes"
+
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        yield from (found := list(low.find(context)))
+        for series in context.readings.series(metric):
+            if not series.value and all(each.labels != series.labels for each in found):
+                yield series
+
+    return Condition(find, f"{low.promql}\n  or {metric} == 0")
+
+
 def quota_usage_at_least(share: float, unit: str) -> Condition:
     """Matches each bucket that has used this share of its quota of bytes or objects."""
 

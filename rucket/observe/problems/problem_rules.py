@@ -35,6 +35,7 @@ from rucket.observe.problems.metric_conditions import (
     comparison_older_than,
     events_lost_within,
     free_share_below,
+    full_below,
     missing_processes,
     notifications_lost_within,
     quota_usage_at_least,
@@ -190,7 +191,7 @@ RULES: Final = (
         "RucketDeviceFull",
         _CRITICAL,
         _MINUTE,
-        free_share_below(0.03),
+        full_below(0.03),
         "Device {path} on node {here} is full",
         "The device has only {percent} of its space left. Writes fail with status 503 when no "
         "space is left.",

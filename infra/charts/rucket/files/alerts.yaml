@@ -140,6 +140,7 @@ groups:
     expr: |-
       rucket_storage_device_free_bytes
         / (rucket_storage_device_free_bytes + rucket_storage_device_used_bytes) < 0.03
+        or rucket_storage_device_available_bytes == 0
     for: 1m
     labels:
       severity: critical

@@ -224,3 +224,10 @@ def test_the_generated_alerts_and_their_reference_are_current() -> None:
 
 def test_prometheus_assumes_the_default_scrub_cycle() -> None:
     assert Settings().storage.scrub.cycle_days * _DAY_S == ASSUMED_SCRUB_CYCLE_S
+
+
+def test_a_small_device_is_full_as_soon_as_only_its_reserve_is_left() -> None:
+    usage = ("storage_device_free_bytes", 10), ("storage_device_used_bytes", 90)
+
+    assert "DeviceFull" not in _states(_watch(), 0, *usage, ("storage_device_available_bytes", 1))
+    assert "DeviceFull" in _states(_watch(), 0, *usage, ("storage_device_available_bytes", 0))

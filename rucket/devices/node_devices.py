@@ -383,6 +383,9 @@ class DeviceDrainer:
     """Moves all blobs off a device, or copies them if the device has become read-only.
 
     When the work is complete, this class records that the device can be removed.
+
+    Args:
+        is_on_machine: whether the disk remains in use by a machine with parity.
     """
 
     def __init__(
@@ -393,7 +396,14 @@ class DeviceDrainer:
         referenced_blobs: BlobsByPrefix,
         observer: DeviceDrainMetrics,
         keeps_files: Callable[[], bool] = lambda: False,
+        *,
+        is_on_machine: bool = False,
     ) -> None:
+        self._advice = (
+            "keep the disk attached, because the machine still uses it"
+            if is_on_machine
+            else "remove it from storage.devices, restart the server, and remove the disk"
+        )
         number = device.number
         source = devices.by_number[number]
         self._drain = DeviceDrain(
@@ -433,11 +443,11 @@ class DeviceDrainer:
             record_drained(self._directory.disk, self._directory.devices, number)
             self._is_recorded = True
             _logger.info(
-                "device %d (%s) %s: remove it from storage.devices, restart the server, and "
-                "remove the disk",
+                "device %d (%s) %s: %s",
                 number,
                 self._device.path,
                 "has been fully copied to other devices" if is_failed else "is empty",
+                self._advice,
             )
         count = (self._rescue if is_failed else self._drain).stuck_count
         self._hold(f"has damaged or locked blobs or segments: {count}" if count else "")

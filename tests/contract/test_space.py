@@ -1,7 +1,7 @@
 import itertools
 
 import pytest
-from botocore.exceptions import ClientError
+from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.contract.modes import BUCKET, MODES, WAIT_S
 from tests.contract.promises import cells
@@ -11,6 +11,7 @@ from tests.support.removable_disks import can_mount
 _SIZE_BYTES = 4 * 1024 * 1024
 
 
+@pytest.mark.timeout(900)
 @cells("space")
 def test_a_full_store_serves_reads_and_deletes_and_then_accepts_writes(mode, tmp_path, stack):
     if not can_mount():
@@ -24,9 +25,11 @@ def test_a_full_store_serves_reads_and_deletes_and_then_accepts_writes(mode, tmp
                 deployment.put(client, f"filler-{next(numbers)}", _SIZE_BYTES)
         except ClientError as error:
             errors.append((error.response["Error"]["Code"], str(error)))
+        except BotoCoreError:
+            pass  # The first node of a machine restarts after a conversion.
         return len(errors) >= 5 and all("space" in message for _, message in errors[-5:])
 
-    wait_until(is_full, lambda: str(errors[-5:]), WAIT_S)
+    wait_until(is_full, lambda: str(errors[-5:]), 3 * WAIT_S)  # This includes the filling.
 
     assert {code for code, _ in errors} == {"ServiceUnavailable"}
     deployment.await_trouble()

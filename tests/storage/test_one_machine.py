@@ -312,7 +312,7 @@ def test_a_single_server_is_converted_and_then_survives_the_loss_of_its_first_di
         server = machine_on(tmp_path, paths, machine={"convert": True}, **options)
         objects.server = _start(stack, server)
         objects.verify()
-        _wait_for_log(server, "is empty: remove it", 3)
+        _wait_for_log(server, "is empty: keep the disk attached", 3)
         _wait_until_rebuilt(server)
         assert server.stop() == 0
 

@@ -295,6 +295,7 @@ def _build_drain(
             partial(referenced_blobs, index),
             metrics.for_device(device.number),
             ports.is_converting,
+            is_on_machine=bool(settings.machine.disks),
         )
         for device in ports.devices.draining
     ]

@@ -293,6 +293,11 @@ def blob_address(address: BindAddress) -> BindAddress:
     return BindAddress(address.host, address.port + 1)
 
 
+def add_node_command(name: str, address: object) -> str:
+    """Returns the command that admits a new node."""
+    return f"rucket cluster add-node {name}={address}"
+
+
 def describe_collision(members: Mapping[str, BindAddress]) -> str:
     """Returns a message if two nodes would use the same port, and an empty string otherwise."""
     for (first, address), (second, other) in combinations(members.items(), 2):

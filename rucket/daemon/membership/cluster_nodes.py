@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 import msgspec
 
 from rucket.cluster.placement import FragmentsPer, agreed_policy, without_host
+from rucket.config.cluster import add_node_command
 from rucket.daemon.membership.disk_reporter import DiskReporter
 from rucket.model.encoding.bind_address import parse_member_address
 from rucket.model.errors import OperatingError
@@ -46,11 +47,6 @@ JOIN_WARNING_DELAY_S: Final = 60.0
 WAITING_WARNING_DELAY_S: Final = 10.0
 
 _logger = logging.getLogger(__name__)
-
-
-def add_node_command(name: str, address: object) -> str:
-    """Returns the command that admits a new node."""
-    return f"rucket cluster add-node {name}={address}"
 
 
 def all_nodes(index: IndexReader, cluster: ClusterSettings) -> list[ClusterNode]:

@@ -22,9 +22,14 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from pydantic import PrivateAttr, ValidationError
 from typing_extensions import override
 
-from rucket.config.cluster import NODE_COUNT_MAX, ClusterSettings, check_member, describe_collision
+from rucket.config.cluster import (
+    NODE_COUNT_MAX,
+    ClusterSettings,
+    add_node_command,
+    check_member,
+    describe_collision,
+)
 from rucket.config.discovery import Ec2Source, HostsSource, parse_source
-from rucket.daemon.membership.cluster_nodes import add_node_command
 from rucket.datadir.member_registry import MemberRegistry
 from rucket.disk.os_disk import OsDisk
 from rucket.model.encoding.bind_address import BindAddress, ports_collide

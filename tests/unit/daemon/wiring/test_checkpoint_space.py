@@ -42,7 +42,8 @@ def resources(index_bytes):
 
 @pytest.mark.parametrize(("device_bytes", "has_space"), [(GIB, False), (2 * GIB, True)])
 def test_repair_leaves_the_space_only_on_a_shared_disk(settings, device_bytes, has_space):
-    local = SimpleNamespace(budgets=lambda: {0: SpaceBudget(300 * MIB, device_bytes)})
+    budgets = {0: SpaceBudget(300 * MIB, device_bytes)}
+    local = SimpleNamespace(budgets=lambda: budgets, lost_devices=frozenset)
     assert (_repair_space_bytes(settings, resources(200 * MIB), local) > 0) == has_space
 
 

@@ -24,6 +24,7 @@ from rucket_platform.components.identity import declare_identity, stable_name
 from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import chart_secret, kubernetes_locations
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
+from rucket_platform.components.monitoring import Monitored, create_monitoring
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
@@ -36,8 +37,6 @@ from rucket_platform.provider.resources import (
     ChangeCheckArgs,
     Endpoint,
     EndpointArgs,
-    Monitoring,
-    MonitoringArgs,
     RemovalGuard,
     RemovalGuardArgs,
     Replication,
@@ -45,6 +44,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
+from rucket_platform.topology.canary import with_canary
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -98,7 +98,7 @@ class Deployment(pulumi.ComponentResource):
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
         self._name = name
-        self._args = args
+        self._args = args = replace(args, topology=with_canary(args.topology))
         topology = args.topology
         layouts = region_layouts(name, topology, args.directory, args.addresses)
         self._layouts = layouts
@@ -114,11 +114,18 @@ class Deployment(pulumi.ComponentResource):
         self.regions = self._create_on_hosts() if topology.hosts else self._create_without_hosts()
         endpoints = self._create_endpoints()
         self.endpoint = endpoints[0].endpoint if endpoints else None
-        self.monitoring = (
-            None
-            if topology.monitoring is None or not any(region.nodes for region in topology.regions)
-            else self._create_monitoring(topology.monitoring)
+        monitored = Monitored(
+            name,
+            topology,
+            args.directory,
+            args.release,
+            args.addresses,
+            self.regions,
+            owner,
+            list(self._guarded),
         )
+        self.monitoring, services = create_monitoring(monitored, self._child_options())
+        self._guarded += services
         RemovalGuard(
             f"{name}-removal",
             RemovalGuardArgs([region.name for region in topology.regions]),
@@ -309,39 +316,6 @@ class Deployment(pulumi.ComponentResource):
             for name in self._args.topology.endpoint_hosts
         ]
 
-    def _create_monitoring(self, declared: topology.Monitoring) -> dict[str, pulumi.Output[Any]]:
-        regions = self._args.topology.regions
-        host = None if declared.host is None else self._args.topology.host_named(declared.host)
-        monitoring = Monitoring(
-            f"{self._name}-monitoring",
-            MonitoringArgs(
-                stack=self._name,
-                # The underscore prevents a clash with a region name.
-                directory=str(self._args.directory / "_monitoring"),
-                port=declared.port,
-                grafana_port=declared.grafana_port,
-                retention=declared.retention,
-                alertmanagers=list(declared.alertmanagers) or None,
-                scraped=[
-                    one
-                    for region in regions
-                    if region.nodes
-                    for one in _scrape_targets(region, self.regions[region.name])
-                ],
-                data=self._args.topology.data.value,
-                host=None if host is None else properties_of(host, self._args.addresses),
-                start_timeout_s=self._args.topology.start_timeout_s,
-                owner=self._owner,
-            ),
-            self._child_options(),
-        )
-        self._guarded.append(monitoring)
-        return {
-            "prometheus": monitoring.prometheus,
-            "grafana": monitoring.grafana,
-            "tunnel": monitoring.tunnel,
-        }
-
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self, depends_on=[self._check])
 
@@ -360,12 +334,3 @@ def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> 
 def _region_argument(name: str, outputs: Mapping[str, Any]) -> pulumi.Output[str]:
     urls = pulumi.Output.all(*outputs["endpoints"])
     return urls.apply(lambda resolved: f"{name}={','.join(map(str, resolved))}")
-
-
-def _scrape_targets(
-    region: topology.Region, outputs: Mapping[str, Any]
-) -> list[pulumi.Output[str]]:
-    return [
-        pulumi.Output.concat(f"{region.s3_region}/{node.name}=", url)
-        for node, url in zip(region.nodes, outputs["metrics"], strict=True)
-    ]

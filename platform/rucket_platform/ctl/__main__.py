@@ -35,6 +35,8 @@ _COMMANDS = {
     "init": "create a Pulumi project from a template",
     **_STACK_COMMANDS,
     "verify": "check that a stack or an endpoint works correctly",
+    "watch": "keep checking a stack or an endpoint, and export the results to Prometheus",
+    "rehearse": "restore a backup into a scratch server, and read the objects back",
     "image": "build the container image",
     "tools": "find or install Pulumi, and print its path",
     "path": "print the path of a packaged file, such as the Helm chart",

@@ -380,7 +380,7 @@ class Tls(Section):
 
 
 class Monitoring(Section):
-    """Prometheus, and Grafana if it is installed. In Kubernetes, leave this mapping empty."""
+    """Prometheus, and Grafana if it is installed. In Kubernetes, only `canary` applies."""
 
     port: Integer = 9090
     """The Prometheus port."""
@@ -392,6 +392,10 @@ class Monitoring(Section):
     """The host that runs Prometheus and Grafana. The default is the machine you deploy from."""
     alertmanagers: Texts = ()
     """The URLs of the Alertmanagers that receive the alerts."""
+    canary: Flag = False
+    """Run `rucketctl watch` against every region, with its own bucket and a restricted key."""
+    canary_port: Integer = 9089
+    """The port that serves the canary's metrics."""
 
 
 class Stack(Section):

@@ -270,6 +270,8 @@ class Monitoring:
     retention: str = "15d"
     host: str | None = None
     alertmanagers: tuple[str, ...] = ()
+    canary: bool = False
+    canary_port: int = 9089
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 config:
   rucket:topology:
     data: delete
+    encryption: {} # generate a master key for SSE-S3
     regions:
       - name: home
         s3_region: us-east-1

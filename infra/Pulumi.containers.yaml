@@ -5,6 +5,7 @@ config:
     substrate: containers
     image: rucket:latest
     data: keep
+    encryption: {} # generate a master key for SSE-S3
     regions:
       - name: home
         s3_region: us-east-1

@@ -4,6 +4,7 @@ config:
   rucket:topology:
     substrate: hosts
     data: keep # what `down` does with the objects: keep or delete
+    encryption: {} # generate a master key for SSE-S3
     replicate: true # replicate buckets, objects and users between the regions
     hosts: # clients, other regions and SSH connect to a host's address
       - {name: eu-a, address: 10.0.0.11, location: zone=a}

@@ -6,6 +6,7 @@ config:
     image: registry.example.com/rucket:0.5.0 # build it with `rucketctl image`, and push it
     start_timeout_s: 600
     data: keep # what `down` does with the volumes: keep or delete
+    encryption: {} # generate a master key for SSE-S3
     replicate: true # replicate buckets, objects and users between the regions
     regions:
       - name: eu

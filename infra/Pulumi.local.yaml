@@ -3,6 +3,7 @@
 config:
   rucket:topology:
     data: keep # what `down` does with the objects: keep or delete
+    encryption: {} # generate a master key for SSE-S3
     replicate: true # replication uses ports 9004 and 9014
     endpoint: {port: 9008} # a load balancer that routes to the first healthy region
     regions:

@@ -3,6 +3,7 @@
 config:
   rucket:topology:
     data: keep # what `down` does with the objects: keep or delete
+    encryption: {} # generate a master key for SSE-S3
     replicate: true # replicate buckets, objects and users between the regions
     endpoint: {port: 9208} # a load balancer that routes to the first healthy region
     settings:

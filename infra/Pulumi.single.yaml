@@ -3,6 +3,7 @@
 config:
   rucket:topology:
     data: delete
+    encryption: {} # generate a master key for SSE-S3
     settings:
       logging: {level: info, format: json}
     regions:

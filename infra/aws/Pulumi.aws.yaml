@@ -14,6 +14,7 @@ config:
     substrate: hosts
     tls: {} # nodes serve HTTPS with certificates from the stack's own CA
     data: keep # what `down` does with the objects: keep or delete
+    encryption: {} # generate a master key for SSE-S3
     replicate: true # replicate buckets, objects and users over VPC peering
     hosts: # each host is an EC2 instance in the given zone
       - {name: eu-a, user: admin, location: zone=eu-central-1a}

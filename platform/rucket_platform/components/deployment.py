@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.components.encryption import DeliveredKeys
 from rucket_platform.components.host_address import (
     HostAddress,
     properties_of,
@@ -37,6 +38,8 @@ from rucket_platform.provider.resources import (
     ChangeCheckArgs,
     Endpoint,
     EndpointArgs,
+    MasterKeys,
+    MasterKeysArgs,
     RemovalGuard,
     RemovalGuardArgs,
     Replication,
@@ -45,6 +48,7 @@ from rucket_platform.provider.resources import (
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
 from rucket_platform.topology.canary import with_canary
+from rucket_platform.topology.encryption import regions_without_keys
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -104,7 +108,7 @@ class Deployment(pulumi.ComponentResource):
         self._layouts = layouts
         self._check = ChangeCheck(
             stable_name(name, "changes"),
-            ChangeCheckArgs(layouts, owner),
+            ChangeCheckArgs(layouts, owner, regions_without_keys(topology) or None),
             pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []
@@ -157,6 +161,7 @@ class Deployment(pulumi.ComponentResource):
         hosts = HostsArgs(self._name, release, topology, addresses, release != release_name())
         check = create_check(hosts, self._child_options())
         after_check = pulumi.ResourceOptions(parent=self, depends_on=[check])
+        self._keys = self._create_master_keys(after_check)
         shared = create_shared_secrets(hosts, after_check) if topology.replicate else None
         regions: dict[str, Region] = {}
         for region in topology.regions:
@@ -177,6 +182,7 @@ class Deployment(pulumi.ComponentResource):
     def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
         """Create regions that run locally or in Kubernetes."""
         topology = self._args.topology
+        self._keys = self._create_master_keys(self._child_options())
         shared = self._create_replication() if topology.replicate else None
         regions: dict[str, Region] = {}
         for region in topology.regions:
@@ -209,7 +215,17 @@ class Deployment(pulumi.ComponentResource):
             "proxies": self._proxies_of(region),
             "owner": self._owner,
             "layouts": self._layouts,
+            "master_keys": self._keys,
         }
+
+    def _create_master_keys(self, opts: pulumi.ResourceOptions) -> DeliveredKeys | None:
+        declared = self._args.topology.encryption
+        if declared is None:
+            return None
+        args = MasterKeysArgs(self._layouts, declared.key_version)
+        resource = MasterKeys(f"{self._name}-master-keys", args, opts)
+        self._guarded.append(resource)
+        return DeliveredKeys(declared, resource)
 
     def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:
         declared = self._args.topology

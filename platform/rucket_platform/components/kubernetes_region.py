@@ -112,6 +112,8 @@ class KubernetesRegion(Region):
         }
         if self._args.topology.monitoring is not None:
             values["metrics"] = self._monitoring()
+        if self._args.master_keys is not None:
+            values = deep_merge(values, self._args.master_keys.chart_values(region.name))
         shared = self._args.deployment
         if shared is not None:
             values["geo"] = {

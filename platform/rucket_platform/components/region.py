@@ -37,12 +37,14 @@ from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
 from rucket_platform.substrates.local_process import code_fingerprint
 from rucket_platform.topology import CanonicalIdOf
+from rucket_platform.topology.encryption import ENCRYPTION
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from rucket_platform import topology
+    from rucket_platform.components.encryption import DeliveredKeys
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,7 @@ class RegionArgs:
         proxies: The derived proxy settings to merge into each node's `[server]` section.
         owner: The identity with which the deployment claims the nodes.
         layouts: The layouts of all regions, which locate the saved access keys.
+        master_keys: The generated master keys, if the stack declares `encryption`.
     """
 
     region: topology.Region
@@ -93,6 +96,7 @@ class RegionArgs:
     proxies: pulumi.Input[dict[str, Any]] | None = None
     owner: Mapping[str, Any] | None = None
     layouts: Sequence[dict[str, Any]] = ()
+    master_keys: DeliveredKeys | None = None
 
 
 class Region(pulumi.ComponentResource):
@@ -235,6 +239,9 @@ class Region(pulumi.ComponentResource):
             sections[CONSOLE] = merged_tables(sections.get(CONSOLE, {}), console)
         if self._args.proxies is not None:
             sections[SERVER] = merged_tables(sections.get(SERVER, {}), self._args.proxies)
+        if self._args.master_keys is not None:
+            keys = self._args.master_keys.settings()
+            sections[ENCRYPTION] = merged_tables(sections.get(ENCRYPTION, {}), keys)
         if region.is_cluster:
             sections[CLUSTER] = merged_tables(
                 sections.get(CLUSTER, {}),

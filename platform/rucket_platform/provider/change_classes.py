@@ -214,6 +214,12 @@ CHANGES = (
         "Nodes load a new certificate without a restart. Turning TLS on or off restarts them.",
     ),
     Change(
+        _field_paths("encryption", "all_objects", "key_version"),
+        _ROLLING,
+        "The nodes restart one at a time and keep all earlier master keys. You cannot lower "
+        "`key_version`, and you can remove `encryption` only if you supply the keys yourself.",
+    ),
+    Change(
         (f"{_NODE}.cluster_port", *_field_paths("hosts[]", "address", "private_address", "port")),
         _ROLLING,
         "The nodes keep their data. If their peer addresses change, all nodes restart at the "

@@ -220,6 +220,7 @@ class ChangeCheckArgs:
 
     layouts: list[dict[str, Any]]
     owner: Mapping[str, Any] | None = None
+    regions_without_keys: list[str] | None = None
 
 
 class ChangeCheck(_Resource[ChangeCheckArgs]):
@@ -554,6 +555,20 @@ class KeyBackupArgs:
 
 class KeyBackup(_Resource[KeyBackupArgs]):
     """The copy of a region's access keys that survives `down` with `data: keep`."""
+
+
+@dataclass(frozen=True, slots=True)
+class MasterKeysArgs:
+    """The inputs of `MasterKeys`. See `provider/guards/master_keys.py`."""
+
+    layouts: list[dict[str, Any]]
+    key_version: int
+
+
+class MasterKeys(_Resource[MasterKeysArgs]):
+    """The generated keys that encrypt a deployment's objects, starting with the active key."""
+
+    keys: pulumi.Output[list[Any]]
 
 
 class AccessKey(pulumi.CustomResource):

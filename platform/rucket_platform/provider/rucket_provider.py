@@ -57,6 +57,7 @@ from rucket_platform.provider.guards.change_check import (
 from rucket_platform.provider.guards.data_guard import DataGuard
 from rucket_platform.provider.guards.identity import IdentityKind
 from rucket_platform.provider.guards.key_backup import KeyBackupKind, SavedKeys
+from rucket_platform.provider.guards.master_keys import MasterKeysKind, require_encryption_field
 from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.guards.sites import credentials_in_kubernetes, has_kept_volumes
@@ -312,6 +313,7 @@ class RucketProvider(Provider):
             if OWNER in inputs:
                 ownership.check_claims(before, after, inputs[OWNER])
             self._guard.check_deployment(before, after)
+            require_encryption_field(inputs)
         elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
             ownership.check_new_region(RegionLayout.from_host_secrets(inputs))
         elif (new := _placement(kind, inputs)) and ownership.check_placement(
@@ -431,6 +433,7 @@ def _kinds(
         AccessKeyKind(connection, managed_key_ids),
         UserKeysKind(connection, saved_keys.of, managed_key_ids),
         KeyBackupKind(),
+        MasterKeysKind(),
     )
 
 

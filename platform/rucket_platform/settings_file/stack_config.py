@@ -22,6 +22,7 @@ from rucket_platform.topology import (
     Credentials,
     DataRemoval,
     Device,
+    Encryption,
     Group,
     Host,
     Monitoring,
@@ -93,6 +94,7 @@ def read_topology(config: object) -> Topology:
         ),
         tls=None if stack.tls is None else _tls(stack.tls),
         monitoring=None if stack.monitoring is None else _monitoring(stack.monitoring),
+        encryption=None if stack.encryption is None else Encryption(**dict(stack.encryption)),
     )
     validate(topology)
     return topology

@@ -198,7 +198,7 @@ class Bucket(Section):
     field, Object Lock stays enabled without a default retention."""
     encryption: Document | None = None
     """The `ServerSideEncryptionConfiguration` document of the S3 API. It cannot be `{}`, and it
-    requires an encryption key in the region's settings."""
+    requires the stack's `encryption` or a key in the region's settings."""
     lifecycle: Document | None = None
     """The `LifecycleConfiguration` document of the S3 API."""
     cors: Document | None = None
@@ -379,6 +379,16 @@ class Tls(Section):
     default, the system's CAs are used."""
 
 
+class Encryption(Section):
+    """Encryption at rest (SSE-S3), with a master key that the stack generates for all regions."""
+
+    all_objects: Flag = False
+    """Encrypt every new object. Otherwise, an object is encrypted only if its request or its
+    bucket asks for encryption."""
+    key_version: Integer = 1
+    """Increase this number to rotate the master key."""
+
+
 class Monitoring(Section):
     """Prometheus, and Grafana if it is installed. In Kubernetes, only `canary` applies."""
 
@@ -427,5 +437,8 @@ class Stack(Section):
     """Serve HTTPS. Use `{}` for the default options. If this field is omitted, nodes serve plain
     HTTP.
     """
+    encryption: Encryption | None = None
+    """Generate a master key. Use `{}` for the default options, and save the key with `rucketctl
+    secrets`."""
     monitoring: Monitoring | None = None
     """Collect metrics and evaluate the alert rules. Use `{}` for the default options."""

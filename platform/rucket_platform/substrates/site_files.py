@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import tomllib
 from pathlib import Path
 from typing import Any, Literal, TypedDict
@@ -22,6 +23,7 @@ from rucket_platform.substrates.data_directories import (
 )
 
 KEYS = "access-keys.json"
+MASTER_KEYS = "master-keys.json"
 _INSTALLATION_FILES = ("rucket.toml", "stack")
 
 
@@ -61,6 +63,20 @@ class Finding(TypedDict):
     has_unclaimed_data: bool
     is_new_data_dir: bool
     unrelated_file: str | None
+
+
+class MasterKey(TypedDict):
+    """A master key in hexadecimal. Its version is 0 if the deployment did not generate it."""
+
+    version: int
+    master_key: str
+
+
+class FoundMasterKeys(TypedDict):
+    """The master keys in a site's saved copy, and the master keys in its node's settings."""
+
+    saved: list[MasterKey]
+    configured: list[str]
 
 
 def empty_finding() -> Finding:
@@ -114,7 +130,7 @@ def write_claim(directory: str, data_dir: str | None, claim: Claim | None) -> No
     """Record the owner, or remove the deployment's records if `claim` is None."""
     root = Path(directory)
     if claim is None:
-        for name in (KEYS, CLAIM):
+        for name in (KEYS, MASTER_KEYS, CLAIM):
             (root / name).unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             root.rmdir()
@@ -139,6 +155,50 @@ def read_keys(directory: str) -> dict[str, Any]:
 def write_keys(directory: str, document: dict[str, Any]) -> None:
     """Save access keys in a file that only its owner can read."""
     _write(Path(directory, KEYS), document, 0o600)
+
+
+def read_master_keys(directory: str) -> FoundMasterKeys:
+    """Return the master keys in a node's directory."""
+    found = FoundMasterKeys(saved=[], configured=[])
+    with contextlib.suppress(FileNotFoundError):
+        found["saved"] = parse_master_keys(Path(directory, MASTER_KEYS).read_bytes())
+    with contextlib.suppress(FileNotFoundError, ValueError, KeyError, TypeError, AttributeError):
+        settings = tomllib.loads(Path(directory, "rucket.toml").read_text(encoding="utf-8"))
+        found["configured"] = configured_master_keys(settings["storage"]["encryption"])
+    return found
+
+
+def parse_master_keys(content: bytes) -> list[MasterKey]:
+    """Parse a saved copy. A damaged copy still yields each key that is legible."""
+    legible = re.findall(r"\b[0-9a-f]{64}\b", content.decode(errors="replace"))
+    versions = {}
+    with contextlib.suppress(ValueError, KeyError, TypeError):
+        versions = {key["master_key"]: int(key["version"]) for key in json.loads(content)["keys"]}
+    return [MasterKey(version=versions.get(key, 0), master_key=key) for key in legible]
+
+
+def master_keys_document(keys: list[MasterKey]) -> dict[str, Any]:
+    """Return the content of a saved copy."""
+    return {"format_version": 1, "keys": keys}
+
+
+def write_master_keys(directory: str, keys: list[MasterKey]) -> None:
+    """Save master keys in a file that only its owner can read. The node need not exist yet."""
+    for path in (Path(directory).parent, Path(directory)):
+        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    _write(Path(directory, MASTER_KEYS), master_keys_document(keys), 0o600)
+
+
+def master_key_settings(keys: list[MasterKey]) -> dict[str, Any]:
+    """Return the settings of `[storage.encryption]` for keys that start with the active key."""
+    active, *previous = (key["master_key"] for key in keys)
+    return {"master_key": active, **({"previous_keys": previous} if previous else {})}
+
+
+def configured_master_keys(section: dict[str, Any] | None) -> list[str]:
+    """Return the master keys in a `[storage.encryption]` section."""
+    keys = [section.get("master_key"), *section.get("previous_keys", ())] if section else []
+    return [key for key in keys if isinstance(key, str)]
 
 
 def _configured_data_dir(directory: str) -> str | None:

@@ -262,6 +262,14 @@ class Tls:
 
 
 @dataclass(frozen=True, slots=True)
+class Encryption:
+    """The generated master keys. See `stack_models.Encryption` for the fields."""
+
+    key_version: int = 1
+    all_objects: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Monitoring:
     """The monitoring servers. See `stack_models.Monitoring` for the fields."""
 
@@ -298,6 +306,7 @@ class Topology:
     hosts: tuple[Host, ...] = ()
     tls: Tls | None = None
     monitoring: Monitoring | None = None
+    encryption: Encryption | None = None
 
     @property
     def has_pods(self) -> bool:

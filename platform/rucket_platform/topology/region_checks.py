@@ -151,13 +151,6 @@ def _check_buckets(region: Region, path: str) -> None:
                 f"{bucket.name!r} is not a valid bucket name (use 3 to 63 characters from a-z, "
                 "0-9, '.' and '-')",
             )
-        has_keys = any(section.startswith("storage.encryption") for section in region.settings)
-        if "encryption" in bucket.settings and not has_keys:
-            raise TopologyError(
-                f"{path}.buckets[{position}].encryption",
-                "bucket encryption needs an encryption key. Set "
-                "settings.storage.encryption.master_key.",
-            )
         for field_path, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
             if name not in {user.name for user in region.users}:
                 raise TopologyError(field_path, f"the user {name!r} is not declared in this region")

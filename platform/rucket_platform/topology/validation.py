@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import TopologyError
 from rucket_platform.topology.database_checks import check_databases
 from rucket_platform.topology.directory_checks import check_directories
+from rucket_platform.topology.encryption import check_encryption
 from rucket_platform.topology.host_checks import check_hosts
 from rucket_platform.topology.iam_checks import check_iam
 from rucket_platform.topology.model import (
@@ -54,6 +55,7 @@ def validate(topology: Topology) -> None:
     _check_endpoint(topology)
     check_hosts(topology)
     _check_tls(topology)
+    check_encryption(topology)
     check_monitoring(topology)
     check_ports(topology)
     check_directories(topology)

@@ -16,6 +16,7 @@ from pulumi.runtime.mocks import MockCallArgs, MockResourceArgs, Mocks
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.provider.guards.identity import IdentityKind
+from rucket_platform.provider.guards.master_keys import MasterKeysKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.regions.certificates import CertificatesKind
@@ -54,6 +55,8 @@ class Engine(Mocks):
             # Hosts, which might have some already, aren't there.
             made = dict.fromkeys(("access_key_id", "secret_access_key", "secret"), "0" * 64)
             return args.name, {**args.inputs, **made, "sealing_key": None}
+        if args.typ == MasterKeysKind.token:
+            return args.name, {**args.inputs, "keys": [{"version": 1, "master_key": "ab" * 32}]}
         addresses = {"endpoint": f"http://{args.name}", "metrics": f"http://{args.name}/metrics"}
         return args.name, {**args.inputs, **addresses}
 

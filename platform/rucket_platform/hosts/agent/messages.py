@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, Literal, NotRequired, TypedDict, TypeVar
 
-from rucket_platform.substrates.site_files import Claim, Finding
+from rucket_platform.substrates.site_files import Claim, Finding, FoundMasterKeys, MasterKey
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -277,6 +277,12 @@ class KeysRequest(SiteRequest):
     document: dict[str, Any]
 
 
+class MasterKeysRequest(SiteRequest):
+    """A request to save the deployment's master keys."""
+
+    keys: list[MasterKey]
+
+
 class ListenRequest(TypedDict):
     """The ports to listen on."""
 
@@ -369,6 +375,8 @@ ERASE_DISKS = Operation[EraseDisksRequest, Empty]("erase_disks")
 INSPECT_SITE = Operation[SiteRequest, Finding]("inspect_site", is_read_only=True)
 WRITE_CLAIM = Operation[ClaimRequest, Empty]("write_claim")
 READ_KEYS = Operation[SiteRequest, dict[str, Any]]("read_keys", is_read_only=True)
+READ_MASTER_KEYS = Operation[SiteRequest, FoundMasterKeys]("read_master_keys", is_read_only=True)
+WRITE_MASTER_KEYS = Operation[MasterKeysRequest, Empty]("write_master_keys")
 WRITE_KEYS = Operation[KeysRequest, Empty]("write_keys")
 START_SERVICES = Operation[StartServicesRequest, ServiceStates]("start_services")
 OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](

@@ -1,4 +1,4 @@
-"""Reads and writes a deployment's claims and saved access keys on the host."""
+"""Reads and writes a deployment's claims and saved keys on the host."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from rucket_platform.hosts.agent.messages import (
     ClaimRequest,
     Empty,
     KeysRequest,
+    MasterKeysRequest,
     Refused,
     SiteRequest,
 )
@@ -24,8 +25,7 @@ def inspect_site(request: SiteRequest) -> site_files.Finding:
 
 def write_claim(request: ClaimRequest) -> Empty:
     """Replace the claims, unless they have changed since the caller read them."""
-    if request["owner"] is not None:
-        require_owner(request["owner"])
+    _require_own_node(request)
     if inspect_site(request)["claims"] != request["expected"]:
         raise Refused("another deployment has just claimed the host. Run `up` again for details")
     site_files.write_claim(request["directory"], request["data_dir"], request["claim"])
@@ -41,3 +41,21 @@ def write_keys(request: KeysRequest) -> Empty:
     """Save access keys."""
     site_files.write_keys(request["directory"], request["document"])
     return {}
+
+
+def read_master_keys(request: SiteRequest) -> site_files.FoundMasterKeys:
+    """Return the node's master keys."""
+    _require_own_node(request)
+    return site_files.read_master_keys(request["directory"])
+
+
+def write_master_keys(request: MasterKeysRequest) -> Empty:
+    """Save master keys."""
+    _require_own_node(request)
+    site_files.write_master_keys(request["directory"], request["keys"])
+    return {}
+
+
+def _require_own_node(request: SiteRequest) -> None:
+    if request["owner"] is not None:
+        require_owner(request["owner"])

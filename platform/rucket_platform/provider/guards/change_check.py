@@ -60,7 +60,7 @@ class ChangeCheckKind(_RecordKind):
     """`rucket:platform:ChangeCheck`. Each element of `layouts` is a `RegionLayout`."""
 
     token = "rucket:platform:ChangeCheck"
-    inputs: Mapping[str, bool] = {"layouts": True, "owner": False}
+    inputs: Mapping[str, bool] = {"layouts": True, "owner": False, "regions_without_keys": False}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Always report no change. The engine still records the new inputs."""

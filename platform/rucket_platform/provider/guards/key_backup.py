@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import SubstrateError
 from rucket_platform.provider.guards.change_check import layouts_of
-from rucket_platform.provider.guards.sites import Site, sites_of
+from rucket_platform.provider.guards.sites import Site, all_sites
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 
 if TYPE_CHECKING:
@@ -116,4 +116,4 @@ class SavedKeys:
 
 
 def _sites(values: Properties) -> list[Site]:
-    return [site for region in layouts_of(values) for site in sites_of(region).values()]
+    return all_sites(layouts_of(values))

@@ -23,10 +23,10 @@ from rucket_platform.substrates import site_files
 from rucket_platform.substrates.pods import Pods
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rucket_platform.provider.guards.region_layout import RegionLayout
-    from rucket_platform.substrates.site_files import Claim, Finding
+    from rucket_platform.substrates.site_files import Claim, Finding, FoundMasterKeys, MasterKey
     from rucket_platform.topology import Host
 
 
@@ -62,6 +62,16 @@ class LocalSite:
         """Save access keys."""
         with self._errors():
             site_files.write_keys(self.directory, document)
+
+    def read_master_keys(self) -> FoundMasterKeys:
+        """Return the master keys."""
+        with self._errors():
+            return site_files.read_master_keys(self.directory)
+
+    def write_master_keys(self, keys: list[MasterKey]) -> None:
+        """Save master keys."""
+        with self._errors():
+            site_files.write_master_keys(self.directory, keys)
 
     @contextmanager
     def _errors(self) -> Iterator[None]:
@@ -102,6 +112,15 @@ class HostSite:
         """Save access keys."""
         request: messages.KeysRequest = {**self._request, "document": document}
         call(self.host, messages.WRITE_KEYS, request)
+
+    def read_master_keys(self) -> FoundMasterKeys:
+        """Return the master keys."""
+        return call(self.host, messages.READ_MASTER_KEYS, self._request)
+
+    def write_master_keys(self, keys: list[MasterKey]) -> None:
+        """Save master keys."""
+        request: messages.MasterKeysRequest = {**self._request, "keys": keys}
+        call(self.host, messages.WRITE_MASTER_KEYS, request)
 
     @property
     def _request(self) -> messages.SiteRequest:
@@ -158,6 +177,9 @@ class KubernetesSite:
             self._write(self._claim_name, claim, exists=bool(expected))
         if claim is None or (claim["status"] == "stopped" and not claim["expects_data"]):
             names = [self._keys_name] if claim else [self._keys_name, self._claim_name]
+            # The deployment never erases a volume that the operator has created.
+            if claim is None or not self.inspect()["has_data"]:
+                names.append(master_keys_secret(self.pods.release))
             self.pods.kubectl("delete", "secret", *names, "--ignore-not-found")
 
     def read_keys(self) -> dict[str, Any]:
@@ -167,6 +189,22 @@ class KubernetesSite:
     def write_keys(self, document: dict[str, Any]) -> None:
         """Save access keys."""
         self._write(self._keys_name, document, exists=bool(self.read_secret(self._keys_name)))
+
+    def read_master_keys(self) -> FoundMasterKeys:
+        """Return the master keys."""
+        content = self.read_secret(master_keys_secret(self.pods.release)).get("document", b"")
+        return {"saved": site_files.parse_master_keys(content), "configured": []}
+
+    def write_master_keys(self, keys: list[MasterKey]) -> None:
+        """Save master keys, together with the entries that the chart passes to the pods."""
+        name, settings = master_keys_secret(self.pods.release), site_files.master_key_settings(keys)
+        self._write(
+            name,
+            site_files.master_keys_document(keys),
+            exists=bool(self.read_secret(name)),
+            master_key=settings["master_key"],
+            previous_keys=json.dumps(settings.get("previous_keys", [])),
+        )
 
     def read_secret(self, name: str) -> dict[str, bytes]:
         """Return the data of a Secret in the release's namespace. Empty if it does not exist."""
@@ -185,8 +223,9 @@ class KubernetesSite:
         text = self.pods.kubectl("get", *arguments, "--ignore-not-found", "--output=json")
         return dict(json.loads(text)) if text.strip() else {}
 
-    def _write(self, name: str, document: object, *, exists: bool) -> None:
-        data = {"document": base64.b64encode(json.dumps(document).encode()).decode()}
+    def _write(self, name: str, document: object, *, exists: bool, **entries: str) -> None:
+        entries["document"] = json.dumps(document)
+        data = {key: base64.b64encode(text.encode()).decode() for key, text in entries.items()}
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}
         arguments = ("replace" if exists else "create", "--validate=false", "--filename=-")
         try:
@@ -231,6 +270,16 @@ def sites_of(region: RegionLayout) -> dict[str | None, Site]:
         for node, host in (region.hosts or {}).items()
         if not is_unknown(host)
     }
+
+
+def all_sites(regions: Iterable[RegionLayout]) -> list[Site]:
+    """Return the sites of all the regions."""
+    return [site for region in regions for site in sites_of(region).values()]
+
+
+def master_keys_secret(release: str) -> str:
+    """Return the name of the Secret with the generated master keys of a Helm release."""
+    return f"{release}.rucket-master-keys"
 
 
 def credentials_in_kubernetes(location: Mapping[str, Any]) -> dict[str, str]:

@@ -1,0 +1,204 @@
+"""`rucket:platform:MasterKeys`: the generated keys that encrypt a deployment's objects.
+
+The keys are in the stack's state, and every site has a copy that is erased only with the data.
+Every write stores the union of all known keys, so an old or lost state cannot drop a key. Earlier
+keys are never removed, because backups may need them. The copies are written before any node
+receives a new key.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import re
+import secrets
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.errors import HostUnreachable, ResourceRefused, SubstrateError
+from rucket_platform.invocation import command
+from rucket_platform.provider.guards.change_check import layouts_of
+from rucket_platform.provider.guards.sites import Site, all_sites
+from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+from rucket_platform.settings_file.text_file import read_text
+from rucket_platform.substrates.site_files import (
+    FoundMasterKeys,
+    MasterKey,
+    configured_master_keys,
+)
+from rucket_platform.topology.encryption import ENCRYPTION
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+IMPORT_KEYS = "RUCKET_IMPORT_KEYS"
+"""The environment variable that names a file with master keys to add to the deployment."""
+
+_KEY = re.compile(r"[0-9a-fA-F]{64}")
+_ADOPTED_VERSION = 0
+_PARALLEL_READS = 32
+
+_logger = logging.getLogger(__name__)
+
+
+class MasterKeysKind:
+    """Keeps a master key for `key_version`. The output `keys` lists the active key first."""
+
+    token = "rucket:platform:MasterKeys"
+    secrets = frozenset({"master_key"})
+    inputs: Mapping[str, bool] = {"layouts": True, "key_version": True}
+    desired: Mapping[str, Any] = {"stored": True}
+
+    def check(self, inputs: Properties) -> dict[str, str]:
+        """Check the file with keys to import. The topology has validated the inputs."""
+        del inputs
+        _imported()
+        return {}
+
+    def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
+        """Update the keys for a rotation, an import, a new node or a missing copy."""
+        names = changed(("key_version", "stored"), state, inputs)
+        if is_unknown(inputs["layouts"]) or set(_sites(state)) != set(_sites(inputs)):
+            names.append("layouts")
+        if _merged(state["keys"], _imported()) != state["keys"]:
+            names.append("keys")
+        return dict.fromkeys(names, Effect.UPDATE)
+
+    def preview(self, state: Properties, inputs: Properties) -> Properties:
+        """Predict the state. The keys are unknown if a key will be generated."""
+        keys = _known(state, _read_all(_sites(inputs)))
+        return {**inputs, "keys": UNKNOWN if _needs_new_key(keys, inputs) else keys}
+
+    def create(self, inputs: Properties) -> tuple[str, Properties]:
+        """Recover the keys of an earlier deployment, or generate the first key."""
+        return "master-keys", self.update("master-keys", {}, inputs)
+
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
+        """Check that the state and every reachable site have the same keys."""
+        del resource_id
+        if not state:
+            return None
+        found = _read_all(_sites(state))
+        is_stored = _known(state, found) == state["keys"] and all(
+            isinstance(one, SubstrateError) or one["saved"] == state["keys"]
+            for one in found.values()
+        )
+        return ReadResult({**state, "stored": is_stored}, inputs)
+
+    def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
+        """Collect the keys, generate a key if one is due, and save them at every site."""
+        del resource_id
+        found = _read_all(_sites(inputs))
+        keys = _known(state, found)
+        for one in found.values():
+            # A dead host must not block the other nodes, unless it may have the only keys.
+            if isinstance(one, SubstrateError) and not (keys and isinstance(one, HostUnreachable)):
+                raise SubstrateError(f"cannot look for existing master keys: {one}") from one
+        is_new = _needs_new_key(keys, inputs)
+        if is_new:
+            keys.insert(0, {"version": inputs["key_version"], "master_key": secrets.token_hex(32)})
+        reachable = [site for site, one in found.items() if not isinstance(one, SubstrateError)]
+        for site in reachable:
+            site.write_master_keys(keys)
+        if is_new:
+            _logger.warning(
+                "A new master key was generated. Encrypted objects cannot be recovered without "
+                "it. After `up`, save it with `%s`.",
+                command("secrets", output="FILE"),
+            )
+        return {**inputs, "keys": keys, "stored": len(reachable) == len(found)}
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Remove the copies at the sites where no node was ever installed."""
+        del resource_id
+        for site in _sites(state):
+            with suppress(SubstrateError):
+                found = site.inspect()
+                if not (found["claims"] or found["is_installed"] or found["has_data"]):
+                    site.write_claim(None, [])
+
+
+def require_encryption_field(inputs: Properties) -> None:
+    """Refuse to run a region without keys if its data may need the generated keys.
+
+    Args:
+        inputs: The inputs of a `ChangeCheck`.
+    """
+    keyless = inputs.get("regions_without_keys") or ()
+    sites = all_sites(region for region in layouts_of(inputs) if region.name in keyless)
+    for site, found in _read_all(sites).items():
+        if not isinstance(found, SubstrateError) and found["saved"] and site.inspect()["has_data"]:
+            version = found["saved"][0]["version"]
+            raise ResourceRefused(
+                f"The stack has no `encryption` field, but the data in the {site.title} may need "
+                f"the master key that the stack generated. Add `encryption: {{key_version: "
+                f"{version}}}`. Nothing was changed."
+            )
+
+
+def _needs_new_key(keys: list[MasterKey], inputs: Properties) -> bool:
+    newest, declared = keys[0]["version"] if keys else _ADOPTED_VERSION, int(inputs["key_version"])
+    if declared < newest:
+        raise ResourceRefused(
+            f"`encryption.key_version` is {declared}, but the deployment already uses version "
+            f"{newest}. Set the field to {newest}, or to {newest + 1} to generate a new key."
+        )
+    return declared > newest
+
+
+def _known(
+    state: Properties, found: Mapping[Site, FoundMasterKeys | SubstrateError]
+) -> list[MasterKey]:
+    sites = [one for one in found.values() if not isinstance(one, SubstrateError)]
+    return _merged(
+        [*state.get("keys", ()), *(key for one in sites for key in one["saved"])],
+        [*(key for one in sites for key in one["configured"]), *_imported()],
+    )
+
+
+def _merged(keys: Iterable[MasterKey], adopted: Iterable[str]) -> list[MasterKey]:
+    """Return each key once, with the highest version first."""
+    versions: dict[str, int] = {}
+    for key in sorted(keys, key=lambda key: -key["version"]):
+        versions.setdefault(key["master_key"], key["version"])
+    for text in filter(_KEY.fullmatch, adopted):
+        versions.setdefault(text.lower(), _ADOPTED_VERSION)
+    return [{"version": version, "master_key": text} for text, version in versions.items()]
+
+
+def _imported() -> list[str]:
+    """Return the keys in the file that the operator has named, if there is such a file."""
+    name = os.environ.get(IMPORT_KEYS)
+    if not name:
+        return []
+    text = read_text(Path(name).expanduser())
+    try:
+        sections = [one["settings"].get(ENCRYPTION) for one in json.loads(text)["regions"].values()]
+        keys = [key for section in sections for key in configured_master_keys(section)]
+    except (ValueError, KeyError, TypeError, AttributeError):
+        keys = [word for line in text.splitlines() for word in line.partition("#")[0].split()]
+    if not keys or not all(map(_KEY.fullmatch, keys)):
+        raise ResourceRefused(
+            f"cannot import master keys from {name}. Set {IMPORT_KEYS} to a file from `rucketctl "
+            "secrets`, or to a file with one key of 64 hexadecimal digits per line."
+        )
+    return keys
+
+
+def _read_all(sites: list[Site]) -> dict[Site, FoundMasterKeys | SubstrateError]:
+    def read(site: Site) -> FoundMasterKeys | SubstrateError:
+        try:
+            return site.read_master_keys()
+        except SubstrateError as error:
+            return error
+
+    with ThreadPoolExecutor(max_workers=_PARALLEL_READS) as pool:
+        return dict(zip(sites, pool.map(read, sites), strict=True))
+
+
+def _sites(values: Properties) -> list[Site]:
+    return all_sites(layouts_of(values))

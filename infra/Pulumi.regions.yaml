@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../docs/stack.schema.json
-# Two replicating clusters of three nodes each on this machine, with a bucket and a user.
+# Two replicating clusters of three nodes each on this machine, with two buckets and a user.
 config:
   rucket:topology:
     data: keep # what `down` does with the objects: keep or delete
@@ -16,6 +16,8 @@ config:
           - {name: eu-3, port: 9220, metrics_port: 9221}
         buckets:
           - {name: photos, versioning: Enabled}
+          # For Terraform state or Iceberg tables. With two regions, each write needs both.
+          - {name: state, versioning: Enabled, consistency: Global, home: eu}
         users:
           - {name: alice, display_name: Alice, email: alice@example.com}
       - name: us

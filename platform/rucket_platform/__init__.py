@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 __all__ = [
     "Bucket",
+    "Copies",
     "Credentials",
     "Deployment",
     "Device",
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from rucket_platform.components.host_address import HostAddress
     from rucket_platform.settings_file.stack_models import (
         Bucket,
+        Copies,
         Credentials,
         Device,
         Endpoint,

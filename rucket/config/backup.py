@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
-from rucket.config.endpoints import tls_for
+from rucket.config.endpoints import check_ca_pem, tls_for
 from rucket.config.replication import check_url
 from rucket.config.section import Section
 from rucket.net.clients.client_tls import create_client_context
@@ -43,20 +43,6 @@ def _url(url: str) -> str:
     return check_url(url) if url else ""
 
 
-def _ca_pem(text: str) -> str:
-    # The ssl module accepts only ASCII, but a byte order mark or a comment does no harm.
-    pem = text.encode("ascii", "ignore").decode()
-    try:
-        if text:
-            create_client_context(ca_pem=f"{pem}\n")
-    except OSError as error:
-        raise ValueError(
-            "expected certificates that start with -----BEGIN CERTIFICATE-----. For the path of a "
-            "file, use ca_file"
-        ) from error
-    return pem
-
-
 class BackupSettings(Section):
     """``[backup]``. Used by the leader's maintenance process for scheduled backups, and by ``rucket
     backup``, ``restore`` and ``verify`` to connect to a remote store.
@@ -87,7 +73,7 @@ class BackupSettings(Section):
     secret_key: SecretStr = SecretStr("")
     region: str = Field(default="us-east-1", pattern=r"^[a-zA-Z0-9-]{1,64}$")
     ca_file: Path | None = None
-    ca_pem: Annotated[str, AfterValidator(_ca_pem)] = ""
+    ca_pem: Annotated[str, AfterValidator(check_ca_pem)] = ""
     timeout_s: float = Field(default=60.0, gt=0, le=3600)
 
     @model_validator(mode="after")

@@ -41,6 +41,21 @@ def read_server_url(url: str, advice: str) -> SplitResult:
     return parts
 
 
+def check_ca_pem(text: str) -> str:
+    """Validates and returns the text of CA certificates, which may be empty."""
+    # The ssl module accepts only ASCII, but a byte order mark or a comment does no harm.
+    pem = text.encode("ascii", "ignore").decode()
+    try:
+        if text:
+            create_client_context(ca_pem=f"{pem}\n")
+    except OSError as error:
+        raise ValueError(
+            "expected certificates that start with -----BEGIN CERTIFICATE-----. For the path of a "
+            "file, use ca_file"
+        ) from error
+    return pem
+
+
 def tls_for(url: str, ca_file: Path | None, setting: str) -> ssl.SSLContext | None:
     """Returns the TLS context for verifying the server at `url`, or None for plain HTTP.
 

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
-from rucket.config.endpoints import read_server_url, tls_for
+from rucket.config.endpoints import check_ca_pem, read_server_url, tls_for
 from rucket.config.section import Section
+from rucket.net.clients.client_tls import create_client_context
 from rucket.net.clients.metadata_addresses import is_metadata_address
 from rucket.observe.metrics.replication_metrics import LOCAL
 
@@ -78,6 +79,11 @@ class ReplicationTargetSettings(Section):
         users: users whose buckets may replicate to this target, or ``*`` for all users. The root
             user is always allowed.
         ca_file: CA certificates (PEM) that verify the target, instead of the system's CAs.
+        ca_pem: the text of those certificates, as an alternative to `ca_file`.
+        fallback_urls: URLs of other nodes of the same cluster. After a failed request, Rucket
+            continues with the next URL.
+        keep_encryption: request SSE-S3 for the replicas of SSE-S3 objects. Otherwise, the
+            destination bucket decides whether they are encrypted.
     """
 
     name: Annotated[str, AfterValidator(_name)]
@@ -87,6 +93,17 @@ class ReplicationTargetSettings(Section):
     region: str = Field(default="us-east-1", pattern=r"^[a-zA-Z0-9-]{1,64}$")
     users: tuple[str, ...] = ()
     ca_file: Path | None = None
+    ca_pem: Annotated[str, AfterValidator(check_ca_pem)] = ""
+    fallback_urls: tuple[Annotated[str, AfterValidator(check_url)], ...] = ()
+    keep_encryption: bool = False
+
+    @model_validator(mode="after")
+    def _check_connection(self) -> Self:
+        if self.ca_pem and self.ca_file is not None:
+            raise ValueError("ca_pem cannot be combined with ca_file")
+        if len({url.partition(":")[0] for url in (self.url, *self.fallback_urls)}) > 1:
+            raise ValueError("url and fallback_urls must all use http, or all use https")
+        return self
 
     def tls(self) -> ssl.SSLContext | None:
         """Returns the TLS context for the target, or None for plain HTTP.
@@ -94,6 +111,8 @@ class ReplicationTargetSettings(Section):
         Raises:
             ConfigurationError: `ca_file` cannot be loaded.
         """
+        if self.ca_pem and self.url.startswith("https"):
+            return create_client_context(ca_pem=self.ca_pem)
         setting = f"replication.targets: {self.name}: ca_file"
         return tls_for(self.url, self.ca_file, setting)
 

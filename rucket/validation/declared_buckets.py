@@ -23,6 +23,7 @@ from rucket.model.buckets.notifications import (
     QueueConfiguration,
     StoredNotifications,
 )
+from rucket.model.buckets.replication import ReplicationConfiguration
 from rucket.model.errors import InvalidBucketName, S3Error
 from rucket.model.invalid_field import InvalidField, invalid_field_of
 from rucket.model.names import check_bucket_name
@@ -34,6 +35,7 @@ from rucket.policy.access_control_list import (
     Grant,
     canned_acl,
 )
+from rucket.validation.access_logs import check_log_keys
 from rucket.validation.configurations import (
     BUCKET_TAGS_MAX,
     check_cors_rules,
@@ -42,6 +44,7 @@ from rucket.validation.configurations import (
 )
 from rucket.validation.lifecycle import check_lifecycle_rules
 from rucket.validation.notifications import check_rules
+from rucket.validation.replication import check_replication_rules
 from rucket.validation.units import parse_quantity, syntax_hint
 from rucket.validation.website import check_website_rules
 
@@ -147,6 +150,22 @@ def read_website(document: Mapping[str, Any]) -> kinds.WebsiteConfiguration:
         routing = _from_cli_format({"RoutingRules": rules}, kinds.RoutingRules, strict=False)
         website = msgspec.structs.replace(website, routing_rules=routing)
     return check_website_rules(website)
+
+
+@_field_errors()
+def read_replication(document: Mapping[str, Any]) -> ReplicationConfiguration:
+    """Validates replication rules, but not whether their destinations exist."""
+    replication = _from_cli_format(document, ReplicationConfiguration)
+    check_replication_rules(replication)
+    return replication
+
+
+@_field_errors()
+def read_logging(document: Mapping[str, Any]) -> kinds.LoggingEnabled:
+    """Validates an access logging configuration, but not whether its target exists."""
+    enabled = _from_cli_format(document, kinds.LoggingEnabled)
+    check_log_keys(enabled)
+    return enabled
 
 
 def read_acl(value: object) -> AccessControlList:

@@ -432,6 +432,35 @@ class AdminClient:
         """Change the given limits, and keep the others. None removes a limit."""
         self._request("PUT", f"/buckets/{quote(bucket, safe='')}/quota", limits)
 
+    def placement(self, bucket: str) -> dict[str, Any]:
+        """Return a bucket's `home_region`, `consistency` and `reads`."""
+        return self._request("GET", f"/_geo/buckets/{quote(bucket, safe='')}", base="")
+
+    def change_placement(self, bucket: str, fields: Mapping[str, object]) -> None:
+        """Change the given fields of `placement`. Other regions may apply them later."""
+        self._request("PUT", f"/_geo/buckets/{quote(bucket, safe='')}", fields, base="")
+
+    def find_service_key(self, access_key_id: str) -> dict[str, Any] | None:
+        """Return the description of a service key, or None if there is no such key."""
+        try:
+            return self._request("GET", f"/service-keys/{quote(access_key_id, safe='')}")
+        except AdminApiError as error:
+            if error.status == httpx.codes.NOT_FOUND:
+                return None
+            raise
+
+    def put_service_key(self, access_key_id: str, fields: Mapping[str, object]) -> None:
+        """Create a service key of the requester, or update the key if it exists."""
+        if self.find_service_key(access_key_id) is None:
+            self._request("POST", "/service-keys", {"access_key_id": access_key_id, **fields})
+        else:
+            self._request("PATCH", f"/service-keys/{quote(access_key_id, safe='')}", fields)
+
+    def delete_service_key(self, access_key_id: str) -> None:
+        """Delete a service key if it exists."""
+        if self.find_service_key(access_key_id) is not None:
+            self._request("DELETE", f"/service-keys/{quote(access_key_id, safe='')}")
+
     def find_user(self, name: str) -> UserRecord | None:
         """Return the user with this name, or None if there is no such user."""
         try:

@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 
 from botocore.exceptions import ClientError
 
-from rucket_platform.topology import BUCKET_SETTINGS
+from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
 
 Client: TypeAlias = Any
 """A boto3 S3 client."""
@@ -73,6 +73,8 @@ def read_setting(client: Client, bucket: str, name: str, declared: object) -> ob
         found = _without_blocked_types(found)
     # Policies and tags have user-defined keys and meaningful empty values, so compare exactly.
     same = declared == found if name in ("policy", "tags") else _is_equivalent(declared, found)
+    if name == "logging" and declared:
+        same = declared == found  # An empty element selects the key format.
     return declared if same else found
 
 
@@ -90,9 +92,8 @@ def write_setting(client: Client, bucket: str, name: str, value: object) -> None
 
 def application_order(changes: Mapping[str, object]) -> list[str]:
     """Sort the changed settings into an order that S3 accepts, with removals first."""
-    return sorted(
-        changes, key=lambda name: (not _is_empty(changes[name]), BUCKET_SETTINGS.index(name))
-    )
+    order = (*BUCKET_SETTINGS, *ROUTING_SETTINGS)
+    return sorted(changes, key=lambda name: (not _is_empty(changes[name]), order.index(name)))
 
 
 def _without_blocked_types(encryption: Mapping[str, Any]) -> dict[str, Any] | None:
@@ -297,6 +298,20 @@ _SETTINGS: Mapping[str, _Setting] = {
         lambda client, bucket: client.get_bucket_notification_configuration(Bucket=bucket),
         _put_notifications,
         lambda client, bucket: _put_notifications(client, bucket, {}),
+    ),
+    "replication": _document_setting(
+        "get_bucket_replication",
+        "put_bucket_replication",
+        "delete_bucket_replication",
+        "ReplicationConfiguration",
+        is_wrapped=True,
+    ),
+    "logging": _Setting(
+        lambda client, bucket: client.get_bucket_logging(Bucket=bucket).get("LoggingEnabled"),
+        lambda client, bucket, value: client.put_bucket_logging(
+            Bucket=bucket, BucketLoggingStatus={"LoggingEnabled": value}
+        ),
+        lambda client, bucket: client.put_bucket_logging(Bucket=bucket, BucketLoggingStatus={}),
     ),
     "tags": _Setting(
         lambda client, bucket: {

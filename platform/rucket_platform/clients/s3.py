@@ -138,6 +138,37 @@ class Buckets:
             raise self._unreachable(error) from error
         return True
 
+    def has_versions(self, bucket: str, prefix: str = "") -> bool:
+        """Return whether the bucket contains any version or delete marker under `prefix`."""
+        try:
+            page = self._client.list_object_versions(Bucket=bucket, Prefix=prefix, MaxKeys=1)
+        except ClientError as error:
+            raise self._refused(bucket, error) from error
+        except BotoCoreError as error:
+            raise self._unreachable(error) from error
+        return bool(page.get("Versions") or page.get("DeleteMarkers"))
+
+    def erase_prefix(self, bucket: str, prefix: str) -> None:
+        """Permanently delete all versions under a prefix."""
+        assert prefix, "an empty prefix would erase the whole bucket"
+        try:
+            empty_bucket(self._client, bucket, prefix)
+        except ClientError as error:
+            raise self._refused(bucket, error) from error
+        except BotoCoreError as error:
+            raise self._unreachable(error) from error
+
+    def accepts_key(self, bucket: str) -> bool:
+        """Return whether a request for the bucket is authenticated, even if it is then denied."""
+        try:
+            self._client.list_object_versions(Bucket=bucket, MaxKeys=1)
+        except ClientError as error:
+            code = error.response.get("Error", {}).get("Code")
+            return code not in ("InvalidAccessKeyId", "SignatureDoesNotMatch")
+        except BotoCoreError as error:
+            raise self._unreachable(error) from error
+        return True
+
     def create(self, bucket: str) -> None:
         """Create the bucket.
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.components.bucket_links import BucketLinks
 from rucket_platform.components.host_address import (
     HostAddress,
     properties_of,
@@ -45,6 +46,7 @@ from rucket_platform.provider.resources import (
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
 from rucket_platform.topology.canary import with_canary
+from rucket_platform.topology.copies import with_copies
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -98,7 +100,7 @@ class Deployment(pulumi.ComponentResource):
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
         self._name = name
-        self._args = args = replace(args, topology=with_canary(args.topology))
+        self._args = args = replace(args, topology=with_copies(with_canary(args.topology)))
         topology = args.topology
         layouts = region_layouts(name, topology, args.directory, args.addresses)
         self._layouts = layouts
@@ -110,6 +112,9 @@ class Deployment(pulumi.ComponentResource):
         self._guarded: list[pulumi.Resource] = []
         self._certificates = (
             None if topology.tls is None else self._create_certificates(topology.tls)
+        )
+        self._links = BucketLinks(
+            topology, args.addresses, self._certificates, self._child_options()
         )
         self.regions = self._create_on_hosts() if topology.hosts else self._create_without_hosts()
         endpoints = self._create_endpoints()
@@ -172,6 +177,7 @@ class Deployment(pulumi.ComponentResource):
                     region.name, kubernetes_args, self._child_options()
                 )
         self._guarded += [one for region in regions.values() for one in region.guarded]
+        self._guarded += self._links.create(regions)
         return {name: region.outputs for name, region in regions.items()}
 
     def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
@@ -191,12 +197,13 @@ class Deployment(pulumi.ComponentResource):
                     region.name, kubernetes_args, self._child_options()
                 )
         self._guarded += [one for region in regions.values() for one in region.guarded]
+        self._guarded += self._links.create(regions)
         return {name: region.outputs for name, region in regions.items()}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
         declared = self._args.topology
         return {
-            "region": region,
+            "region": self._links.with_targets(region),
             "directory": self._args.directory / region.name,
             "command": self._args.command,
             "bind": declared.bind,

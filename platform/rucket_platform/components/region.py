@@ -103,6 +103,7 @@ class Region(pulumi.ComponentResource):
             and `consoles` if any are declared, and `authority` if clients need a CA certificate.
         guarded: The resources that the deployment's `RemovalGuard` depends on. Nodes are excluded
             so that `pulumi state delete` still works on them. Each node has its own removal check.
+        buckets: The bucket resources, by bucket name.
     """
 
     outputs: dict[str, pulumi.Input[Any]]
@@ -116,6 +117,7 @@ class Region(pulumi.ComponentResource):
         self._credentials = self._create_credentials()
         self.guarded: list[pulumi.Resource] = [self._credentials]
         self._nodes = self._create_nodes()
+        self.buckets: dict[str, Bucket] = {}
         contents = self._create_contents()
         self.outputs = {
             "endpoints": [node.endpoint for node in self._nodes],
@@ -129,6 +131,11 @@ class Region(pulumi.ComponentResource):
             **self._location_outputs(),
         }
         self.register_outputs(self.outputs)
+
+    def after_buckets(self, *names: str) -> pulumi.ResourceOptions:
+        """Return the options for a resource in this region that needs the given buckets."""
+        needed = pulumi.ResourceOptions(depends_on=[self.buckets[name] for name in names])
+        return pulumi.ResourceOptions.merge(self._contents_options, needed)
 
     def _consoles(self) -> dict[str, Any]:
         """Return the web console URLs.
@@ -278,7 +285,7 @@ class Region(pulumi.ComponentResource):
             ),
             self._child_options(),
         )
-        opts = self._content_options(provider)
+        opts = self._contents_options = self._content_options(provider)
         layouts = self._key_locations([region.name])
         self._keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
         iam = IamRecords(self._name, region, opts, layouts)
@@ -291,7 +298,7 @@ class Region(pulumi.ComponentResource):
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
-            resource = Bucket(
+            resource = self.buckets[bucket.name] = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,

@@ -13,7 +13,7 @@ import sys
 from dataclasses import dataclass
 from enum import StrEnum
 
-from rucket_platform.topology import BUCKET_SETTINGS
+from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
 
 
 class ChangeClass(StrEnum):
@@ -156,8 +156,26 @@ CHANGES = (
         "rename a bucket that is not empty, first set `force_destroy: true` and run `up`.",
     ),
     Change(
+        _field_paths(f"{_REGION}.buckets[]", *ROUTING_SETTINGS),
+        _IN_PLACE,
+        "`up` waits until every replicating region applies the setting. It refuses to undo a "
+        "manual change of a bucket's home.",
+    ),
+    Change(
+        _field_paths(f"{_REGION}.buckets[].copies", "regions", "direction", "key_version"),
+        _ROLLING,
+        "The regions that send copies restart. A copy that is no longer listed is deleted only if "
+        "it is empty or has `force_destroy`. To keep it, declare the bucket in its region.",
+    ),
+    Change(
         _field_paths(
-            f"{_REGION}.users[]", "name", "display_name", "email", "access_keys", "policy"
+            f"{_REGION}.users[]",
+            "name",
+            "display_name",
+            "email",
+            "access_keys",
+            "policy",
+            "regions",
         ),
         _IN_PLACE,
         "`up` creates, updates and deletes users and keys to match the stack file. A user who "

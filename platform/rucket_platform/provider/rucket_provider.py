@@ -44,6 +44,8 @@ from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider import erasure
 from rucket_platform.provider.contents.access_key import AccessKeyKind
 from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
+from rucket_platform.provider.contents.copy_key import CopyKeyKind, CopySecretKind
 from rucket_platform.provider.contents.region_contents import refresh_content
 from rucket_platform.provider.contents.user import UserKind
 from rucket_platform.provider.contents.user_keys import UserKeysKind
@@ -422,6 +424,9 @@ def _kinds(
         ChangeCheckKind(),
         RemovalGuardKind(),
         BucketKind(connection),
+        BucketRoutingKind(connection),
+        CopySecretKind(),
+        CopyKeyKind(connection),
         UserKind(connection),
         IamUserKind(connection, saved_keys.of),
         IamGroupKind(connection),

@@ -39,7 +39,7 @@ def read_document(operation: str, parameter: str, value: object, path: str) -> d
 
     Args:
         operation: The S3 operation, such as `PutBucketCors`.
-        parameter: The operation's parameter, such as `CORSConfiguration`.
+        parameter: The operation's parameter, such as `CORSConfiguration`, or `PARAMETER.FIELD`.
         value: The value from the stack file.
         path: The path of the value, for error messages.
 
@@ -58,7 +58,9 @@ def _s3() -> ServiceModel:
 def _shape(operation: str, parameter: str) -> Shape:
     shape = _s3().operation_model(operation).input_shape
     assert shape is not None, "each supported operation must have an input document"
-    return shape.members[parameter]
+    name, _, child = parameter.partition(".")
+    member = shape.members[name]
+    return member.members[child] if child and isinstance(member, StructureShape) else member
 
 
 def _read(value: object, shape: Shape, path: str) -> Any:

@@ -13,12 +13,14 @@ from pydantic import ValidationError
 
 from rucket_platform.errors import TopologyError, UnreadableFile
 from rucket_platform.settings_file import stack_models as declared
+from rucket_platform.settings_file.bucket_routing import read_routing
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.settings_file.stack_errors import topology_error
 from rucket_platform.settings_file.text_file import read_text, with_unix_lines
 from rucket_platform.topology import (
     Bucket,
+    Copies,
     Credentials,
     DataRemoval,
     Device,
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
 
 _DEFAULT_IMAGE = "rucket:latest"
 _PEM = "-----BEGIN "
+_TABLE_SETTINGS = (("auth", "issuers"), ("replication", "targets"))
 
 Settings = dict[str, dict[str, SettingValue]]
 
@@ -277,12 +280,19 @@ def _bucket(
     settings = read_bucket_settings(
         dict(bucket), path, bucket.name, targets=targets, device_classes=classes
     )
-    return Bucket(bucket.name, bucket.force_destroy, settings)
+    routing = read_routing(dict(bucket), path)
+    copies = None if bucket.copies is None else _copies(bucket.copies)
+    return Bucket(bucket.name, bucket.force_destroy, settings, routing, copies)
+
+
+def _copies(copies: declared.Copies) -> Copies:
+    return Copies(tuple(copies.regions), copies.direction == "both", copies.key_version)
 
 
 def _user(user: declared.User, path: str) -> User:
     policies = None if user.policies is None else tuple(user.policies)
-    return User(**dict(user, policy=_inline(user.policy, path), policies=policies))
+    inline = _inline(user.policy, path)
+    return User(**dict(user, policy=inline, policies=policies, regions=tuple(user.regions)))
 
 
 def _inline(policy: Mapping[str, Any] | None, path: str) -> dict[str, Any] | None:
@@ -314,7 +324,7 @@ def _settings(sections: Mapping[str, Mapping[str, SettingValue]], path: str) -> 
     for section, values in sections.items():
         for key, value in values.items():
             has_tables = isinstance(value, list) and any(isinstance(one, dict) for one in value)
-            if has_tables and section != "notifications" and (section, key) != ("auth", "issuers"):
+            if has_tables and section != "notifications" and (section, key) not in _TABLE_SETTINGS:
                 raise TopologyError(
                     f"{path}.{section}.{key}",
                     "the value must be a string, a number, a Boolean or a list of strings. Lists "

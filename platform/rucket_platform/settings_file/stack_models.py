@@ -169,6 +169,20 @@ class Notification(Section):
     """Send events only for keys with this suffix."""
 
 
+class Copies(Section):
+    """The other regions that get a copy of a bucket, in a stack without `replicate`."""
+
+    regions: Texts
+    """The names of the other regions. Each gets a versioned bucket with the same name and settings,
+    except for `notifications`, `consistency`, `replication` and `logging`. A region that declares
+    the bucket itself uses only its own settings."""
+    direction: Literal["one-way", "both"] = "one-way"
+    """With `one-way`, only this region's writes are copied. With `both`, the writes of each region
+    are copied to all other regions."""
+    key_version: Integer = 1
+    """Change this number to replace the secret keys that the regions use for copying."""
+
+
 class Bucket(Section):
     """A bucket. Settings that have never been declared are left unchanged on the server."""
 
@@ -215,6 +229,25 @@ class Bucket(Section):
     """The maximum total size of all versions and unfinished uploads, such as `100GiB`."""
     quota_objects: Integer | None = None
     """The maximum number of versions and unfinished uploads."""
+    home: Text | None = None
+    """The name of the bucket's home region. Requires `replicate`. `up` refuses to undo a manual
+    change of the home. If you remove this field, the home stays where it is."""
+    consistency: Literal["Local", "Regional", "Global"] | None = None
+    """The bucket's consistency. `Global` requires `replicate`. If you remove this field, the
+    consistency becomes `Regional`."""
+    reads: Literal["Nearest", "LocalFirst", "Any", "HomeRegion"] | None = None
+    """Which region serves reads. Requires `replicate`. If you remove this field, the value becomes
+    `Nearest`."""
+    replication: Document | None = None
+    """The `ReplicationConfiguration` document of the S3 API. A destination is a versioned bucket
+    that this region declares, or a bucket on a server in `settings.replication.targets`. `Role` is
+    optional. By default, a rule matches all objects, has its position as its `Priority`, and does
+    not replicate delete markers."""
+    logging: Document | None = None
+    """The `LoggingEnabled` document of the S3 API, without `TargetGrants`. This region must declare
+    the `TargetBucket`, with a policy that lets `logging.s3.amazonaws.com` write to it."""
+    copies: Copies | None = None
+    """Copy the bucket to other regions of this stack. This enables versioning."""
 
 
 class User(Section):
@@ -243,6 +276,9 @@ class User(Section):
     declared, the boundary is left as it is."""
     tags: Tags | None = None
     """The tags of an IAM user. If this field was never declared, tags are left as they are."""
+    regions: Texts = ()
+    """The other regions that also get this user, with its groups and managed policies, in a stack
+    without `replicate`. The user has different access keys in each region."""
 
 
 class Policy(Section):

@@ -30,6 +30,7 @@ from rucket_platform.invocation import command as user_command
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.proxy_networks import PROXY_NETWORKS, SERVER
+from rucket_platform.settings_file.replication_section import REPLICATION
 from rucket_platform.settings_file.server_config import (
     CONSOLE,
     ServerSettings,
@@ -350,7 +351,8 @@ def _network(settings: ServerSettings) -> dict[str, Any]:
 def _shares_network(settings: ServerSettings) -> bool:
     sections = settings.sections
     has_proxies = sections.get(SERVER, {}).get(PROXY_NETWORKS)
-    return bool(member_addresses(sections) or sections.get(GEO) or has_proxies)
+    has_targets = sections.get(REPLICATION, {}).get("targets")
+    return bool(member_addresses(sections) or sections.get(GEO) or has_proxies or has_targets)
 
 
 def _container_settings(settings: ServerSettings) -> ServerSettings:

@@ -42,6 +42,12 @@ BUCKET_SETTINGS = (
 )
 """The names of the bucket settings, in an order in which they can safely be applied."""
 
+PLACEMENT_FIELDS = {"home": "home_region", "consistency": "consistency", "reads": "reads"}
+"""A bucket's multi-region settings, with their names in the admin API."""
+
+ROUTING_SETTINGS = (*PLACEMENT_FIELDS, "replication", "logging")
+"""The bucket settings that involve other regions or buckets, and are therefore applied last."""
+
 
 class DataRemoval(StrEnum):
     """What happens to a node's data when the node is destroyed."""
@@ -163,17 +169,33 @@ class CanonicalIdOf:
 
 
 @dataclass(frozen=True, slots=True)
+class Copies:
+    """The other regions that store a bucket. See `stack_models.Copies` for the fields.
+
+    Attributes:
+        is_mutual: Whether the writes of every region are copied to all other regions.
+    """
+
+    regions: tuple[str, ...]
+    is_mutual: bool = False
+    key_version: int = 1
+
+
+@dataclass(frozen=True, slots=True)
 class Bucket:
     """A declared bucket.
 
     Attributes:
         force_destroy: Whether the bucket may be deleted while it contains objects.
         settings: The declared `BUCKET_SETTINGS`. The other settings are not managed.
+        routing: The declared `ROUTING_SETTINGS`.
     """
 
     name: str
     force_destroy: bool = False
     settings: Mapping[str, Any] = field(default_factory=dict)
+    routing: Mapping[str, Any] = field(default_factory=dict)
+    copies: Copies | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,6 +211,7 @@ class User:
     policies: tuple[str, ...] | None = None
     boundary: str | None = None
     tags: Mapping[str, str] | None = field(default=None, hash=False)
+    regions: tuple[str, ...] = ()
 
     @property
     def is_iam(self) -> bool:
@@ -239,6 +262,12 @@ class Region:
     def is_cluster(self) -> bool:
         """Whether the declared nodes form a cluster."""
         return len(self.nodes) > 1
+
+    @property
+    def replication_targets(self) -> list[dict[str, Any]]:
+        """The tables of the setting `replication.targets`."""
+        value = self.settings.get("replication", {}).get("targets")
+        return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
 
     def settings_of(self, node: Node) -> dict[str, dict[str, SettingValue]]:
         """Return the region's settings, overridden key by key with the node's own."""
@@ -309,7 +338,14 @@ class Topology:
         if not self.hosts:
             return [self.bind]
         host = self.host_of(node)
-        return list(dict.fromkeys((host.address, host.internal_address)))
+        names = [host.address, host.internal_address]
+        if any(bucket.copies for region in self.regions for bucket in region.buckets):
+            names.append(host.geo_address)
+        return list(dict.fromkeys(names))
+
+    def region_named(self, name: str) -> Region:
+        """Return the region with this name."""
+        return next(region for region in self.regions if region.name == name)
 
     def host_of(self, node: Node) -> Host:
         """The host that `node` runs on."""
@@ -330,7 +366,7 @@ class Topology:
         return self.replicate and any(
             type(entry) is type(declared) and entry.name == declared.name
             for other in self.regions
-            if other != region
+            if other.name != region.name
             for entry in (*other.buckets, *other.users)
         )
 

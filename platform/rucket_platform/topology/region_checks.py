@@ -143,7 +143,6 @@ def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -
 
 
 def _check_buckets(region: Region, path: str) -> None:
-    check_unique([bucket.name for bucket in region.buckets], f"{path}.buckets", "name")
     for position, bucket in enumerate(region.buckets):
         if not _BUCKET_NAME.fullmatch(bucket.name):
             raise TopologyError(

@@ -22,6 +22,7 @@ REGION_WIDE_SETTINGS = {
     ),
     "database": ("url",),
     "notifications": ("amqp", "kafka", "webhook"),
+    "replication": ("targets",),
     # The endpoint sends PROXY protocol headers to all nodes of a region or to none.
     "server": ("admin_networks", "profile", "proxy_networks"),
 }

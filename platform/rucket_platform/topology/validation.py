@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
+from rucket_platform.topology.copy_checks import checking_copies
 from rucket_platform.topology.database_checks import check_databases
 from rucket_platform.topology.directory_checks import check_directories
 from rucket_platform.topology.host_checks import check_hosts
@@ -16,13 +17,13 @@ from rucket_platform.topology.model import (
 from rucket_platform.topology.monitoring_checks import check_monitoring
 from rucket_platform.topology.port_checks import check_ports
 from rucket_platform.topology.region_checks import check_region
+from rucket_platform.topology.routing_checks import check_routing
 from rucket_platform.topology.setting_checks import settings_in
 from rucket_platform.topology.substrate_checks import check_containers, check_kubernetes
 from rucket_platform.topology.user_checks import check_users
 from rucket_platform.topology.value_checks import (
     check_ip_address,
     check_port,
-    check_unique,
 )
 
 if TYPE_CHECKING:
@@ -38,17 +39,22 @@ def validate(topology: Topology) -> None:
     Raises:
         TopologyError: A field is invalid. The error names the first one.
     """
+    with checking_copies(topology) as expanded:
+        _validate(expanded)
+
+
+def _validate(topology: Topology) -> None:
     if not topology.regions:
         raise TopologyError("regions", "the list is empty. Declare at least one region")
     if topology.start_timeout_s <= 0:
         raise TopologyError("start_timeout_s", "the timeout must be greater than 0 seconds")
     if topology.bind != "localhost":
         check_ip_address(topology.bind, "bind")
-    check_unique([region.name for region in topology.regions], "regions", "name")
     for position, region in enumerate(topology.regions):
         check_region(region, f"regions[{position}]", loopback=is_loopback(topology.bind))
         check_users(topology, region, f"regions[{position}]")
         check_iam(topology, region, f"regions[{position}]")
+        check_routing(topology, region, f"regions[{position}]")
     if topology.replicate:
         _check_replication(topology)
     _check_endpoint(topology)

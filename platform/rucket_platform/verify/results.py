@@ -22,6 +22,7 @@ class Area(StrEnum):
     ACCESS = "Access"
     CERTIFICATES = "Certificates"
     REDUNDANCY = "Redundancy"
+    DECLARATIONS = "Declared settings"
     REPLICATION = "Replication"
     BEHAVIOR = "S3 behavior"
     CONDITIONS = "Conditional writes"

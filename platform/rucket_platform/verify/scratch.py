@@ -66,7 +66,7 @@ class Space:
 
 @dataclass(frozen=True, slots=True)
 class _Item:
-    """A bucket or an account in one region."""
+    """A bucket, an account or an object (named `BUCKET/KEY`) in one region."""
 
     kind: str
     name: str
@@ -186,6 +186,16 @@ class Scratch:
             text = f"{evidence.text} Use a key that may create buckets, or pass --bucket."
             raise CheckEnded(text, Status.UNCHECKED) from None
         return name
+
+    def object_key(self, bucket: str, regions: list[Region]) -> str:
+        """Return a new key in a stack's own bucket, which the cleanup erases in these regions."""
+        with self._lock:
+            self._require_running()
+            key = f"{self.prefix}{next(self._numbers)}.probe"
+            for region in regions:
+                item = _Item("object", f"{bucket}/{key}", region, is_replica=False)
+                self._remaining[item] = "no response"
+            return key
 
     def account(self, region: Region, role: str) -> Account:
         """Create a separate account, and confirm that it can see nothing that already exists.
@@ -347,9 +357,14 @@ class Scratch:
     def _exists(self, item: _Item, connection: Connection) -> bool:
         if item.kind == "account":
             return AdminClient(connection).find_user(item.name) is not None
+        if item.kind == "object":
+            return self._buckets(connection).has_versions(*item.name.split("/"))
         return self._buckets(connection).exists(item.name)
 
     def _delete(self, item: _Item, connection: Connection, *, is_last_chance: bool) -> None:
+        if item.kind == "object":
+            self._buckets(connection).erase_prefix(*item.name.split("/"))
+            return
         if item.kind == "bucket":
             buckets = self._buckets(connection)
             if item.name in self._protected:

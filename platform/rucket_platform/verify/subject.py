@@ -19,6 +19,7 @@ from rucket_platform.stacks.status import plaintext
 from rucket_platform.stacks.workspace import open_workspace
 from rucket_platform.targets.stack import target_of
 from rucket_platform.tools.install import installed_tools
+from rucket_platform.verify.declared_buckets import DeclaredBucket, declared_buckets
 from rucket_platform.verify.results import CheckEnded, Status
 
 if TYPE_CHECKING:
@@ -66,6 +67,7 @@ class Subject:
     regions: tuple[Region, ...]
     replicates: bool = False
     load_balancers: tuple[Connection, ...] = ()
+    buckets: tuple[DeclaredBucket, ...] = ()
 
     @property
     def is_stack(self) -> bool:
@@ -142,4 +144,6 @@ def stack_subject(
         or bool(states(ReplicationKind.token))
         or any("regions" in plaintext(one.get("sections", {}).get("geo", {})) for one in servers)
     )
-    return Subject(name, tuple(regions), replicates, tuple(balancers.values()))
+    return Subject(
+        name, tuple(regions), replicates, tuple(balancers.values()), declared_buckets(resources)
+    )

@@ -16,6 +16,7 @@ from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.regions import connect_regions
 from rucket.datadir.gc_lock import GcLock
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
+from rucket.net.clients.failover_peer import FailoverPeer
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
 from rucket.net.notifications.reopening_sink import ReopeningSink
@@ -105,10 +106,11 @@ class SystemResources(JobResources):
         return clients
 
     @override
-    def connect_replication_target(self, target: ReplicationTargetSettings) -> PooledPeer:
-        timeout_s = self.settings.replication.timeout_s
-        client = HttpClient(target.url, timeout_s, target.tls(), clock=self.host.clock)
-        return self.register(PooledPeer(client))
+    def connect_replication_target(self, target: ReplicationTargetSettings) -> FailoverPeer:
+        timeout_s, tls = self.settings.replication.timeout_s, target.tls()
+        urls = target.url, *target.fallback_urls
+        clients = [HttpClient(url, timeout_s, tls, clock=self.host.clock) for url in urls]
+        return FailoverPeer([self.register(PooledPeer(client)) for client in clients])
 
     @override
     def open_event_sink(self) -> Webhook:

@@ -95,6 +95,7 @@ class RemoteTarget:
         wait_s: returns the throttling delay before a given number of bytes may be sent.
         windows: limit the concurrent uploads. Large objects have a window of their own, so that
             they do not delay small objects.
+        keeps_encryption: whether to request SSE-S3 for the replicas of encrypted objects.
     """
 
     context: ServiceContext
@@ -102,6 +103,7 @@ class RemoteTarget:
     peer: S3Peer
     wait_s: Callable[[int], float]
     windows: dict[bool, TransferWindow] = field(default_factory=dict)
+    keeps_encryption: bool = False
 
     def _window_of(self, source: SourceVersion) -> TransferWindow:
         is_large = source.metadata.size_bytes >= LARGE_SIZE_BYTES_MIN
@@ -122,6 +124,8 @@ class RemoteTarget:
                 "other servers"
             )
         headers = _headers_of(metadata, rule, self.context.clock.wall_ms())
+        if encryption is not None and self.keeps_encryption:
+            headers["x-amz-server-side-encryption"] = SSE_S3
         parts = _parts_of(metadata)
         try:
             if parts:

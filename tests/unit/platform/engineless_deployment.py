@@ -15,6 +15,7 @@ from pulumi.output import Unknown
 from pulumi.runtime.mocks import MockCallArgs, MockResourceArgs, Mocks
 
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
+from rucket_platform.provider.contents.copy_key import CopySecretKind
 from rucket_platform.provider.guards.identity import IdentityKind
 from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.provider.properties import UNKNOWN
@@ -33,7 +34,12 @@ INFRA = REPOSITORY / "infra"
 NODES = NodeKind(FakeSubstrate())
 GENERATING = {
     kind.token: kind
-    for kind in (CertificatesKind(), CredentialsKind(), ReplicationKind(NODES, HelmReleases()))
+    for kind in (
+        CertificatesKind(),
+        CopySecretKind(),
+        CredentialsKind(),
+        ReplicationKind(NODES, HelmReleases()),
+    )
 }
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import AdminClient
+from rucket_platform.clients.bucket_state import configure, observe
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import BUCKET_SETTINGS
-from rucket_platform.topology.model import QUOTA_LIMITS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -53,7 +53,7 @@ class BucketKind:
         with self._buckets() as buckets:
             if not buckets.exists(inputs["bucket"]):
                 _create(buckets, inputs["bucket"])
-            self._configure(buckets, inputs["bucket"], _declared(inputs))
+            configure(buckets, self._admin(), inputs["bucket"], _declared(inputs))
         return inputs["bucket"], dict(inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
@@ -62,7 +62,7 @@ class BucketKind:
             with self._buckets() as buckets:
                 if not buckets.exists(resource_id):
                     return None
-                observed = self._observe(buckets, resource_id, _declared(inputs))
+                observed = observe(buckets, self._admin(), resource_id, _declared(inputs))
         except ServerUnreachable:
             if not state:
                 raise
@@ -74,7 +74,7 @@ class BucketKind:
         """Apply the changed settings. `force_destroy` is stored only in the Pulumi state."""
         changes = {key: inputs.get(key) for key in changed(BUCKET_SETTINGS, state, inputs)}
         with self._buckets() as buckets:
-            self._configure(buckets, resource_id, changes)
+            configure(buckets, self._admin(), resource_id, changes)
         return dict(inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
@@ -82,17 +82,8 @@ class BucketKind:
         with self._buckets() as buckets:
             buckets.delete(resource_id, force=bool(state.get("force_destroy")))
 
-    def _configure(self, buckets: Buckets, name: str, changes: Properties) -> None:
-        buckets.configure(name, _s3_settings(changes))
-        if limits := {limit: changes[key] for key, limit in QUOTA_LIMITS.items() if key in changes}:
-            AdminClient(require_connection(self._connection)).change_quota(name, limits)
-
-    def _observe(self, buckets: Buckets, name: str, declared: Properties) -> Properties:
-        observed = buckets.settings(name, _s3_settings(declared))
-        if keys := declared.keys() & QUOTA_LIMITS.keys():
-            quota = AdminClient(require_connection(self._connection)).quota(name)
-            observed |= {key: quota.get(QUOTA_LIMITS[key]) for key in keys}
-        return observed
+    def _admin(self) -> AdminClient:
+        return AdminClient(require_connection(self._connection))
 
     def _buckets(self) -> Buckets:
         return Buckets(require_connection(self._connection))
@@ -109,7 +100,3 @@ def _create(buckets: Buckets, name: str) -> None:
 
 def _declared(inputs: Properties) -> Properties:
     return {key: inputs[key] for key in BUCKET_SETTINGS if inputs.get(key) is not None}
-
-
-def _s3_settings(settings: Properties) -> Properties:
-    return {key: value for key, value in settings.items() if key not in QUOTA_LIMITS}

@@ -24,7 +24,7 @@ VERSION = product_version()
 _ANY: dict[str, object] = {"$ref": "pulumi.json#/Any"}
 _TEXT = {"type": "string"}
 _TYPES: dict[str, dict[str, object]] = {
-    **dict.fromkeys(BUCKET_SETTINGS, _ANY),
+    **dict.fromkeys((*BUCKET_SETTINGS, "logging", "replication"), _ANY),
     "alertmanagers": {"type": "array", "items": _TEXT},
     "chart_secret": {"type": "object", "additionalProperties": _TEXT},
     "chart_secrets": {"type": "array", "items": _ANY},
@@ -39,6 +39,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "inherited": {"type": "array", "items": _ANY},
     "is_record": {"type": "boolean"},
     "key_count": {"type": "integer"},
+    "key_version": {"type": "integer"},
     "layouts": {"type": "array", "items": _ANY},
     "max_session_s": {"type": "integer"},
     "members": {"type": "array", "items": _TEXT},
@@ -48,6 +49,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "nodes": {"type": "array", "items": _ANY},
     "number": {"type": "integer"},
     "owner": {"type": "object", "additionalProperties": _TEXT},
+    "peers": {"type": "array", "items": _ANY},
     "policies": {"type": "array", "items": _TEXT},
     "port": {"type": "integer"},
     "proxy_protocol": {"type": "array", "items": _TEXT},

@@ -23,7 +23,6 @@ from rucket.model.buckets.configurations import (
     WebsiteConfiguration,
 )
 from rucket.model.errors import (
-    InvalidArgument,
     InvalidBucketAclWithObjectOwnership,
     InvalidBucketState,
     InvalidTargetBucketForLogging,
@@ -34,6 +33,7 @@ from rucket.service.authorization.acl_modes import ACLS_IGNORED, ignores_acls
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.service.s3.new_objects import make_acl
 from rucket.state.versions.object_versions import VERSIONING_ENABLED
+from rucket.validation.access_logs import check_log_keys
 from rucket.validation.configurations import (
     check_cors_rules,
     check_default_retention,
@@ -47,8 +47,6 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
-
-LOG_PREFIX_SIZE_BYTES_MAX = 800
 
 
 def check_ownership(
@@ -98,16 +96,7 @@ def check_logging(
     enabled = status.logging_enabled
     if enabled is None:
         return status
-    key_format = enabled.target_object_key_format
-    if key_format is not None and bool(key_format.simple_prefix) == bool(
-        key_format.partitioned_prefix
-    ):
-        raise MalformedXML
-    if len(enabled.target_prefix.encode()) > LOG_PREFIX_SIZE_BYTES_MAX:
-        raise InvalidArgument(
-            f"TargetPrefix can't be longer than {LOG_PREFIX_SIZE_BYTES_MAX} bytes.",
-            ArgumentName="TargetPrefix",
-        )
+    check_log_keys(enabled)
     with context.index.snapshot() as snapshot:
         target = find_target(snapshot, bucket, enabled)
         if enabled.target_grants is None:

@@ -1,0 +1,144 @@
+"""Declares what connects a deployment's buckets to other buckets and regions.
+
+The resources depend on each other in this order: the secrets of the copies, the nodes with their
+replication targets, the buckets, the keys in the destinations, and the rules in the sources.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pulumi
+
+from rucket_platform.components.host_address import merged_tables, with_addresses
+from rucket_platform.provider.contents.routing_resources import BucketRouting, CopyKey, CopySecret
+from rucket_platform.settings_file.replication_section import REPLICATION, target_settings
+from rucket_platform.topology.copies import copy_links, routing_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket_platform import topology
+    from rucket_platform.components.host_address import HostAddress
+    from rucket_platform.components.region import Region
+    from rucket_platform.provider.resources import Certificates
+    from rucket_platform.topology.copies import CopyLink
+
+
+class BucketLinks:
+    """The copies and the `ROUTING_SETTINGS` of all buckets in an expanded topology."""
+
+    def __init__(
+        self,
+        declared: topology.Topology,
+        addresses: Mapping[str, HostAddress],
+        certificates: Certificates | None,
+        opts: pulumi.ResourceOptions,
+    ) -> None:
+        self._topology, self._addresses, self._certificates = declared, addresses, certificates
+        self._secrets = {link: CopySecret(link, opts) for link in copy_links(declared)}
+
+    def with_targets(self, region: topology.Region) -> topology.Region:
+        """Return the region with its replication targets, which contain Pulumi outputs."""
+        generated = [self._target(link) for link in self._secrets if link.source == region.name]
+        targets: list[Any] = [*region.replication_targets, *generated]
+        if not targets:
+            return region
+        section = {**region.settings.get(REPLICATION, {}), "targets": targets}
+        if (pods := region.kubernetes) is not None:
+            del section["targets"]
+            values = _with_secret_targets(pods.values, region.name, targets)
+            region = replace(region, kubernetes=replace(pods, values=values))
+        return replace(region, settings={**region.settings, REPLICATION: section})
+
+    def create(self, regions: Mapping[str, Region]) -> list[pulumi.Resource]:
+        """Declare the keys and the settings, once all regions have been declared."""
+        keys = {
+            link: CopyKey(link, secret, regions[link.destination].after_buckets(link.bucket))
+            for link, secret in self._secrets.items()
+        }
+        resources: list[pulumi.Resource] = [*keys.values()]
+        for region in self._topology.regions:
+            for bucket in region.buckets:
+                needed = [
+                    key
+                    for link, key in keys.items()
+                    if (link.bucket, link.source) == (bucket.name, region.name)
+                ]
+                # A shared bucket's resource is retained, so only an update can remove a setting.
+                if needed or bucket.routing or self._topology.is_declared_elsewhere(bucket, region):
+                    resources.append(self._create_routing(regions, region, bucket, needed))
+        return resources
+
+    def _create_routing(
+        self,
+        regions: Mapping[str, Region],
+        region: topology.Region,
+        bucket: topology.Bucket,
+        keys: list[CopyKey],
+    ) -> BucketRouting:
+        declared, own = self._topology, regions[region.name]
+        peers = [other for other in regions.values() if declared.replicate and other is not own]
+        options = pulumi.ResourceOptions(
+            depends_on=keys,
+            retain_on_delete=declared.is_declared_elsewhere(bucket, region),
+            # If the deletion of a bucket is refused, the bucket keeps its settings. The rules of
+            # a copy are always removed, because their targets no longer exist.
+            deleted_with=None if keys else own.buckets[bucket.name],
+        )
+        return BucketRouting(
+            f"{region.name}/{bucket.name}",
+            bucket.name,
+            routing_of(declared, region, bucket),
+            [_connection(peer.outputs) for peer in peers],
+            pulumi.ResourceOptions.merge(own.after_buckets(*own.buckets), options),
+        )
+
+    def _target(self, link: CopyLink) -> pulumi.Input[dict[str, Any]]:
+        nodes = self._topology.region_named(link.destination).nodes
+        hosts = [node.host for node in nodes]
+        parts: list[pulumi.Input[Mapping[str, Any]]] = [
+            with_addresses(self._topology, self._addresses, hosts, partial(target_settings, link)),
+            {"secret_key": self._secrets[link].secret_access_key},
+        ]
+        if nodes and self._certificates is not None:
+            authority = self._certificates.authority
+            parts.append(authority.apply(lambda pem: {"ca_pem": pem} if pem else {}))
+        return merged_tables(*parts)
+
+
+def _connection(outputs: Mapping[str, Any]) -> dict[str, Any]:
+    endpoint, *others = outputs["endpoints"]
+    keys = ("s3_region", "access_key_id", "secret_access_key", "authority")
+    fields = {key: outputs[key] for key in keys if key in outputs}
+    return {"endpoint": endpoint, "other_endpoints": others, **fields}
+
+
+def _with_secret_targets(
+    values: Mapping[str, Any], region: str, targets: list[Any]
+) -> dict[str, Any]:
+    """Return chart values that pass the targets in a Secret, because a ConfigMap is readable."""
+    name = f"{region}-replication-targets"
+    text = pulumi.Output.from_input(targets).apply(
+        lambda known: json.dumps(known, sort_keys=True).encode()
+    )
+    # The provider encrypts every chart value whose key is `secret` in the state.
+    data = {"secret": text.apply(lambda known: base64.b64encode(known).decode())}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}
+    variable = {
+        "name": "RUCKET__REPLICATION__TARGETS",
+        "valueFrom": {"secretKeyRef": {"name": name, "key": "secret"}},
+    }
+    # A new digest restarts the pods, which read the variable only when they start.
+    digest = text.apply(lambda known: hashlib.sha256(known).hexdigest())
+    return {
+        **values,
+        "extraObjects": [*(values.get("extraObjects") or ()), secret],
+        "extraEnv": [*(values.get("extraEnv") or ()), variable],
+        "podAnnotations": {**(values.get("podAnnotations") or {}), "checksum/targets": digest},
+    }

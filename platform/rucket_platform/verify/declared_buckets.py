@@ -1,0 +1,57 @@
+"""Reads the buckets that a stack declares from the stack's resources."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.provider.contents.bucket import BucketKind
+from rucket_platform.provider.contents.bucket_routing import BucketRoutingKind
+from rucket_platform.provider.contents.copy_key import CopySecretKind
+from rucket_platform.stacks.status import plaintext
+from rucket_platform.topology.copies import CopyLink
+from rucket_platform.topology.model import BUCKET_SETTINGS, ROUTING_SETTINGS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredBucket:
+    """A bucket as the last `up` declared it.
+
+    Attributes:
+        links: The copies for which this bucket is the source.
+    """
+
+    region: str
+    name: str
+    settings: dict[str, Any] = field(default_factory=dict)
+    links: list[CopyLink] = field(default_factory=list)
+
+    @property
+    def rules(self) -> list[dict[str, Any]]:
+        """The enabled replication rules."""
+        rules = self.settings.get("replication", {}).get("Rules", ())
+        return [rule for rule in rules if rule["Status"] == "Enabled"]
+
+
+def declared_buckets(resources: Sequence[Mapping[str, Any]]) -> tuple[DeclaredBucket, ...]:
+    """Use the resources' inputs, because a refresh overwrites their outputs with any drift."""
+    buckets: dict[tuple[str, str], DeclaredBucket] = {}
+
+    def bucket(region: str, name: str) -> DeclaredBucket:
+        return buckets.setdefault((region, name), DeclaredBucket(region, name))
+
+    for resource in (one for one in resources if not one.get("delete")):
+        inputs = plaintext(resource.get("inputs", {}))
+        parent_type, _, region = resource.get("parent", "").rpartition("::")
+        is_in_region = parent_type.endswith("rucket:platform:Region")
+        # A refresh forgets a deleted key, but never its secret, which is named after the link.
+        if resource["type"] == CopySecretKind.token:
+            link = CopyLink(*resource["urn"].rpartition("::")[2].split("/"))
+            bucket(link.source, link.bucket).links.append(link)
+        elif is_in_region and resource["type"] in (BucketKind.token, BucketRoutingKind.token):
+            keys = inputs.keys() & {*BUCKET_SETTINGS, *ROUTING_SETTINGS}
+            bucket(region, inputs["bucket"]).settings.update({key: inputs[key] for key in keys})
+    return tuple(buckets[key] for key in sorted(buckets))

@@ -24,7 +24,7 @@ VERSION = product_version()
 _ANY: dict[str, object] = {"$ref": "pulumi.json#/Any"}
 _TEXT = {"type": "string"}
 _TYPES: dict[str, dict[str, object]] = {
-    **dict.fromkeys(BUCKET_SETTINGS, _ANY),
+    **dict.fromkeys((*BUCKET_SETTINGS, "logging", "replication"), _ANY),
     "alertmanagers": {"type": "array", "items": _TEXT},
     "chart_secret": {"type": "object", "additionalProperties": _TEXT},
     "chart_secrets": {"type": "array", "items": _ANY},
@@ -49,6 +49,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "nodes": {"type": "array", "items": _ANY},
     "number": {"type": "integer"},
     "owner": {"type": "object", "additionalProperties": _TEXT},
+    "peers": {"type": "array", "items": _ANY},
     "policies": {"type": "array", "items": _TEXT},
     "port": {"type": "integer"},
     "proxy_protocol": {"type": "array", "items": _TEXT},

@@ -307,6 +307,11 @@ def _parser() -> argparse.ArgumentParser:
         help="`auto` probes servers other than Rucket, and omits the conditions that do not work",
     )
     run.add_argument(
+        "--canary",
+        action="store_true",
+        help="also run the canary of `rucketctl watch`, and fail if it reports damage",
+    )
+    run.add_argument(
         "--allow-skips",
         action="store_true",
         help="do not exit with 2 if the target or this machine cannot run some of the scenarios",

@@ -19,6 +19,7 @@ from chaos.stages.server_stage import external_stage, local_stage, unmet_require
 from chaos.stages.stack_stage import drill_stage, missing_for_drill
 from chaos.system.stage import Stage
 from chaos.tailoring import CONDITIONS, with_working_conditions
+from chaos.verdicts.canary import canary_verdict, running_canary
 from rucket_platform.targets.capabilities import probe
 from rucket_platform.targets.product import identify
 from rucket_platform.targets.reachability import check_reachable
@@ -114,11 +115,21 @@ class Session:
                 self._stage(scenario) as stage,
             ):
                 self.product = self.product or identify(stage.target).product
-                result = run_scenario(self._adapted(scenario, stage), stage, seed, self._progress)
+                result = self._run_on(self._adapted(scenario, stage), stage, seed)
         except (BotoCoreError, ClientError) as error:
             raise ChaosError(f"a request that the checks depend on failed: {error}") from error
         self._may_be_damaged = False
         return replace(result, findings=tuple(self._findings.values()))
+
+    def _run_on(self, scenario: Scenario, stage: Stage, seed: int) -> RunResult:
+        if not self._options.canary:
+            return run_scenario(scenario, stage, seed, self._progress)
+        has_regions = Requirement.DEPLOYMENT in scenario.needs
+        with running_canary(stage.target, self._progress, has_regions=has_regions) as canary:
+            result = run_scenario(scenario, stage, seed, self._progress)
+            if result.skipped:
+                return result
+            return replace(result, verdicts=(*result.verdicts, canary_verdict(canary)))
 
     def _adapted(self, scenario: Scenario, stage: Stage) -> Scenario:
         if self._region is not None and scenario.targets_stack:

@@ -1,6 +1,6 @@
 # The Prometheus group of each alert, and its messages where they differ from the built-in messages,
 # usually to name the region. Conditions, delays and severities come from rucket/observe/problems/problem_rules.py.
-# Only the alerts about scrape targets are defined here, because no node can evaluate them.
+# Only the alerts about scrape targets and the canary are defined here, because no node can evaluate them.
 
 rucket-servers:
   RucketRegionDown:
@@ -212,6 +212,77 @@ rucket-backups:
   RucketBackupOverdue:
     summary: Backup of region {{ $labels.region }} is overdue
     description: '{{ if eq $value 0.0 }}No backup has completed yet{{ else }}The newest complete backup is {{ $value | humanizeDuration }} old{{ end }}. The leader''s log gives the reason.'
+rucket-canary:
+  RucketCanaryDamage:
+    expr: rucket_canary_damaged_objects > 0
+    for: ""
+    severity: critical
+    summary: The canary found {{ $labels.kind }} objects in region {{ $labels.region }}
+    description: Acknowledged writes or deletions are affected. The canary's log names the objects.
+    scope: &canary It also needs the canary.
+    guide: docs/guides/canary.md#when-the-canary-finds-damage
+    steps:
+      - Find the keys in the canary's log. Assume that other objects in the region are affected too.
+      - Check whether a person, a lifecycle rule or a restore has changed the canary's bucket.
+      - Otherwise, run `rucket admin problems`, keep all disks and backups, and follow [Disaster recovery](../guides/disaster-recovery.md).
+      - When you know the cause, create the file `acknowledge` in the canary's state directory.
+  RucketCanaryFailing:
+    expr: |
+      sum by (region, check) (rate(rucket_canary_checks_total{check!="integrity", result="failed"}[2m]))
+        / sum by (region, check) (rate(rucket_canary_checks_total[2m])) > 0.5
+    for: 30s
+    severity: critical
+    summary: The canary's {{ $labels.check }} check fails in region {{ $labels.region }}
+    description: '{{ $value | humanizePercentage }} of these checks failed in the last two minutes.'
+    scope: *canary
+    guide: docs/guides/canary.md#checks
+    steps:
+      - Read the error in the canary's log.
+      - If the region does not respond, check its nodes, its certificate and the network path from the canary.
+      - If access is denied or the bucket is missing, run `rucketctl up` to restore the canary's user and bucket.
+  RucketCanaryReplicationStalled:
+    expr: rucket_canary_replication_pending_seconds > 60
+    for: ""
+    severity: warning
+    summary: Changes from region {{ $labels.region }} do not reach region {{ $labels.destination }}
+    description: A write or a deletion has been missing for {{ $value | humanizeDuration }}.
+    scope: *canary
+    guide: docs/guides/canary.md#checks
+    steps:
+      - In the source region, run `rucket geo status`. For bucket replication, run `rucket admin replication status rucket-canary`.
+      - Run `rucket admin job list` to see whether replication is paused or held.
+      - Check the network between the regions, and the free space at the destination.
+  RucketCanaryNotChecking:
+    expr: |
+      max by (region) (
+        rucket_canary_unchecked_seconds > 300
+        or sum by (region, check) (rate(rucket_canary_checks_total{result!="not_checked"}[5m])) == 0
+        or sum by (region, destination) (rate(rucket_canary_replication_checks_total{result!="not_checked"}[5m])) == 0
+      )
+    for: 2m
+    severity: warning
+    summary: The canary has no current results for region {{ $labels.region }}
+    description: At least one check has neither passed nor failed for five minutes, so damage could go unnoticed.
+    scope: *canary
+    guide: docs/guides/canary.md#checks
+    steps:
+      - Search the canary's log for `not checked`, which is followed by the reason.
+      - Fix any failing check first, because other checks depend on its objects.
+      - If the log shows no reason, restart the canary.
+  RucketCanaryDown:
+    expr: |
+      count without (instance, pod) (last_over_time(up{job="rucket-canary"}[1d]))
+        unless ignoring (instance, pod) up{job="rucket-canary"} == 1
+    for: 2m
+    severity: warning
+    summary: The canary is not running
+    description: Prometheus cannot scrape the canary. If you turned it off, silence this alert for one day.
+    scope: *canary
+    guide: docs/guides/canary.md#in-a-stack
+    steps:
+      - Read the last line of the canary's log. The canary exits if it cannot save its manifest.
+      - Fix the cause, and run `rucketctl up` to start the canary again.
+      - If you turned the canary off on purpose, silence this alert for one day.
 # The Helm chart defines this rule in templates/monitoring.yaml, so it appears only in the reference.
 rucket-presence:
   RucketPodsAbsent:

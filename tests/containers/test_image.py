@@ -186,7 +186,9 @@ def test_no_secret_and_no_tool_is_in_the_image(engine: DockerClient, image: str)
 
     assert "rucket/app/rucket/__main__.py" in names
     packages = {name.split("/")[2] for name in names if name.count("/") >= 2}
-    assert not packages & {"rucket_platform", "tests", "boto3", "pulumi", "pip", "hatchling"}
+    assert not packages & {"tests", "boto3", "pulumi", "pip", "hatchling"}
+    assert "rucket/app/rucket_platform/watch" in names
+    assert "rucket/app/rucket_platform/provider" not in names
 
 
 def test_a_user_may_be_chosen(image: str, engine: DockerClient, volume: str) -> None:

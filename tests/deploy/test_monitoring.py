@@ -59,16 +59,17 @@ def test_dashboards_and_alerts_find_what_they_ask_for_while_a_stack_runs(project
     """A cluster and a single node replicate, are used, and have their troubles. Each query has
     numbers for each region and node, or its panel says why not.
     """
-    port, grafana_port = free_ports(2)
+    port, grafana_port, canary_port = free_ports(3)
     url = f"http://{LOOPBACK}:{port}"
     with _webhook() as webhook, closing(Prometheus(url)) as prometheus:
         monitoring = {"port": port, "grafana_port": grafana_port}
+        monitoring |= {"canary": True, "canary_port": canary_port}
         project.declare({"monitoring": monitoring, **_fleet(webhook, project.directory)})
         up = project.run("up")
         traffic = _Traffic(project)
         _set_quota(project, "photos")
         wait_until(
-            lambda: _nodes([labels for labels, _ in prometheus.now("up == 1")]) == NODES,
+            lambda: _nodes([labels for labels, _ in prometheus.now('up{job="rucket"} == 1')]) == NODES,
             timeout_s=WAIT_S_MAX,
             description="metrics of all nodes",
         )

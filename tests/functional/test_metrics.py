@@ -94,7 +94,7 @@ def _try_all(client: httpx.Client, prometheus: str) -> None:
     wait_until(lambda: not ask(missing["query"])["data"]["result"], "all processes are found")
     for path in (_MONITORING / "dashboards").glob("*.json"):
         for panel in json.loads(path.read_text())["panels"]:
-            for each in panel["targets"]:
+            for each in panel.get("targets", ()):
                 query = each["expr"].replace("$__rate_interval", "1m")
                 answer = ask(query.replace("$region", "eu").replace("$node", "a"))
                 assert answer["status"] == "success", (path.name, panel["title"], answer)

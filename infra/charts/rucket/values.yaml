@@ -171,6 +171,16 @@ metrics:
     labels: {grafana_dashboard: "1"}
     annotations: {} # such as the folder: {grafana_folder: Rucket}
 
+# A pod that keeps checking one or more stores from outside. See docs/guides/canary.md.
+# A stack with `monitoring.canary` sets `enabled` and `config` itself.
+canary:
+  enabled: false
+  config: "" # the configuration as JSON text, which is stored in a Secret
+  existingSecret: "" # a Secret with the key config.json, in place of `config`
+  size: 1Gi # the volume for the manifest, which needs only a few kilobytes
+  storageClass: "" # defaults to persistence.storageClass
+  resources: {}
+
 # Restricts the node-to-node ports to the pods of this release.
 networkPolicy:
   enabled: false

@@ -11,8 +11,6 @@ import tempfile
 import threading
 from functools import cache
 
-import httpx
-
 _FILE_LOCK = threading.Lock()
 
 
@@ -20,6 +18,10 @@ _FILE_LOCK = threading.Lock()
 def ssl_context_for(ca_pem: str | None) -> ssl.SSLContext:
     """Return an SSL context for httpx. Cached, because loading the public CAs is slow."""
     if ca_pem is None:
+        try:
+            import httpx  # noqa: PLC0415 -- the canary runs without it on hosts and in the image
+        except ImportError:
+            return ssl.create_default_context()
         return httpx.create_ssl_context(trust_env=False)
     context = ssl.create_default_context(cadata=ca_pem)
     # The default flags of Python 3.13 and later reject many private CAs.

@@ -31,6 +31,11 @@ if TYPE_CHECKING:
 IMAGE: Final = "RUCKET_PODS_IMAGE"
 """The environment variable that overrides the stack file's image during a rollback."""
 
+_CANARY_VALUES: Final = (
+    *("canary", "commonLabels", "global", "image", "imagePullSecrets", "metrics", "networkPolicy"),
+    *("nodeSelector", "podSecurityContext", "priorityClassName", "securityContext", "tolerations"),
+)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KubernetesRegionArgs(RegionArgs):
@@ -162,6 +167,19 @@ class KubernetesRegion(Region):
             return {} if is_named else {"clusterIP": pods.region_address}
         address = {} if is_named else {"loadBalancerIP": pods.region_address}
         return {"type": "LoadBalancer", **address}
+
+
+def canary_values(region: str, pods: topology.Pods, image: str) -> dict[str, Any]:
+    """Return the chart values of a canary that inherits the pod settings of a region."""
+    repository, tag = _split_image(image)
+    values = {
+        "fullnameOverride": region,
+        "image": {"repository": repository, "tag": tag},
+        "metrics": {"serviceMonitor": {"enabled": True}},
+    }
+    if storage_class := (pods.values.get("persistence") or {}).get("storageClass"):
+        values["persistence"] = {"storageClass": storage_class}
+    return deep_merge(values, {key: pods.values[key] for key in _CANARY_VALUES if key in pods.values})
 
 
 def deep_merge(values: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:

@@ -3,8 +3,8 @@
     ~/.cache/rucket/releases/
     ├── dependencies-<digest>/    cached until the lock file changes
     └── <release>/cp311-x86_64.tar.gz
-        bin/rucket, bin/rucket-front    launchers, to which the host adds a shebang line
-        app/, site/                     the server, the load balancer and their dependencies
+        bin/rucket{,-front,-canary}     launchers, to which the host adds a shebang line
+        app/, site/                     these programs and their dependencies
 
 A release's name consists of the version and a digest of the contents. A checkout and a wheel of the
 same commit therefore deploy the same release.
@@ -21,6 +21,7 @@ import time
 from pathlib import Path
 
 from rucket_platform.image.packages import (
+    canary_files,
     compile_folder,
     install_dependencies,
     install_rucket,
@@ -52,7 +53,7 @@ from {module} import main
 
 sys.exit(main())
 '''
-_PROGRAMS = {"rucket": "rucket.cli.main", "rucket-front": "rucket_platform.front.__main__"}
+_PROGRAMS = {"rucket": "rucket.cli.main", "rucket-front": "rucket_platform.front.__main__", "rucket-canary": "rucket_platform.watch.__main__"}
 # The modules that the load balancer needs. They may use only the server's dependencies.
 _LOAD_BALANCER_MODULES = (
     "__init__.py",
@@ -71,6 +72,7 @@ def release_name() -> str:
         "lock": resource(_LOCK),
         "builder": package_directory() / "hosts" / "release.py",
         **server_files(),
+        **canary_files(),
         **_load_balancer_modules(),
     }
     content = hashlib.sha256()

@@ -5,6 +5,7 @@
     ├── minio, mc.py, curl.py               from platform/image, for MinIO's Compose files
     ├── site/     the dependencies of platform/locks/server.txt, as wheels for the image's Python
     ├── app/      rucket/ · rucket-<version>.dist-info/ · healthcheck.py · the modules of mc.py
+    │             rucket_platform/, with only the modules of the canary
     └── data/     empty, the initial content of a new volume
 
 All bytecode is compiled here, because the image runs read-only and cannot cache bytecode.

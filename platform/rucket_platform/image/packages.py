@@ -13,7 +13,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from rucket_platform.errors import ImageError
-from rucket_platform.resources import product_version, resource
+from rucket_platform.resources import package_directory, product_version, resource
 from rucket_platform.tools.build_process import run_build
 
 # Platform tags that work with both old and new C libraries. Debian 12 has glibc 2.36.
@@ -21,6 +21,12 @@ _PLATFORM_TAGS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 # The server does not need type stubs or the sources of compiled modules.
 _PRUNED_PATTERNS = ("*.pyi", "*.pyx", "*.pxd", "*.c", "*.h")
 _PIP_TIMEOUT_S = 600
+# The modules that the canary needs. They may use only the server's dependencies.
+_CANARY_MODULES = (
+    *("__init__.py", "errors.py", "command_line.py", "terminal_text.py"),
+    *("clients/ca_certificates.py", "clients/connection.py", "clients/outbound_proxy.py"),
+    *("clients/retries.py", "s3model/signing.py", "s3model/transport.py", "watch/*.py"),
+)
 _METADATA = """Metadata-Version: 2.4
 Name: rucket
 Version: {version}
@@ -84,13 +90,13 @@ def server_files() -> dict[str, Path]:
 
 
 def install_rucket(app: Path) -> None:
-    """Copy the installed server into `app`, replacing its contents.
+    """Copy the installed server and the canary into `app`, replacing its contents.
 
     Raises:
         ImageError: The package `rucket` is not installed.
     """
     remove(app)
-    for name, source in server_files().items():
+    for name, source in (server_files() | canary_files()).items():
         (app / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(source, app / name)
     # The server and vulnerability scanners read the version from the package metadata.
@@ -98,6 +104,13 @@ def install_rucket(app: Path) -> None:
     (metadata / "licenses").mkdir(parents=True)
     shutil.copyfile(resource("LICENSE"), metadata / "licenses" / "LICENSE")
     (metadata / "METADATA").write_text(_METADATA.format(version=product_version()))
+
+
+def canary_files() -> dict[str, Path]:
+    """Return the canary's modules, by their path relative to `site-packages`."""
+    package = package_directory()
+    modules = (path for pattern in _CANARY_MODULES for path in package.glob(pattern))
+    return {str(path.relative_to(package.parent)): path for path in modules}
 
 
 def public_mode(mode: int) -> int:

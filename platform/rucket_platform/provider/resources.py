@@ -371,6 +371,7 @@ class MonitoringArgs:
     host: Mapping[str, Any] | None = None
     alertmanagers: list[str] | None = None
     owner: Mapping[str, Any] | None = None
+    canary_port: int | None = None
 
 
 class Monitoring(_Resource[MonitoringArgs]):
@@ -379,6 +380,42 @@ class Monitoring(_Resource[MonitoringArgs]):
     prometheus: pulumi.Output[str]
     grafana: pulumi.Output[str | None]
     tunnel: pulumi.Output[str | None]
+
+
+@dataclass(frozen=True, slots=True)
+class CanaryArgs:
+    """The inputs of a `Canary`. See `CanaryPlan` for the fields."""
+
+    stack: str
+    directory: str
+    port: int
+    config: pulumi.Input[str]
+    release: str
+    data: str
+    start_timeout_s: float
+    host: Mapping[str, Any] | None
+    owner: Mapping[str, Any] | None
+
+
+class Canary(_Resource[CanaryArgs]):
+    """The canary, on the machine that runs Prometheus."""
+
+
+@dataclass(frozen=True, slots=True)
+class CanaryPodArgs:
+    """The inputs of a `CanaryPod`. See `provider/services/canary_pod.py`."""
+
+    region: str
+    namespace: str
+    context: str | None
+    config: pulumi.Input[str]
+    chart_values: Mapping[str, Any]
+    chart: str
+    start_timeout_s: float
+
+
+class CanaryPod(_Resource[CanaryPodArgs]):
+    """The canary of a deployment that runs entirely in Kubernetes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,6 +92,8 @@ from rucket_platform.provider.resource_kind import (
     require_connection,
 )
 from rucket_platform.provider.schema.provider_schema import schema
+from rucket_platform.provider.services.canary import CanaryKind
+from rucket_platform.provider.services.canary_pod import CanaryPodKind
 from rucket_platform.provider.services.endpoint import EndpointKind, LoadBalancers
 from rucket_platform.provider.services.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.settings_file.cluster_section import CLUSTER
@@ -113,6 +115,7 @@ _LAYOUTS = {
 _SERVICE_DIRECTORIES = {
     EndpointKind.token: layout.LOAD_BALANCER,
     MonitoringKind.token: layout.MONITORING,
+    CanaryKind.token: layout.CANARY,
 }
 _DIFF_KINDS = {
     (Effect.UPDATE, True, True): PropertyDiffKind.UPDATE,
@@ -416,6 +419,8 @@ def _kinds(
         ReplicationKind(nodes, releases, credentials_in_kubernetes),
         EndpointKind(LoadBalancers()),
         MonitoringKind(MonitoringServices()),
+        CanaryKind(),
+        CanaryPodKind(),
         HelmReleaseKind(releases, restarts),
         HostCheckKind(),
         HostSecretsKind(releases),

@@ -39,6 +39,7 @@ from rucket_platform.stacks.replication_shutdown import (
 from rucket_platform.stacks.rollback import has_rollback, rollback_variables
 from rucket_platform.stacks.status import (
     certificates_due,
+    check_canary,
     check_endpoints,
     check_monitoring,
     check_nodes,
@@ -228,6 +229,9 @@ class Commands:
             urls = " ".join(filter(None, (monitoring.prometheus, monitoring.grafana)))
             urls += f" via {monitoring.tunnel}" if monitoring.tunnel else ""
             console.print(f"\nmonitoring {urls} {monitoring.status.value}", highlight=False)
+        if (canary := check_canary(resources)) is not None:
+            states.append(canary)
+            console.print(f"\ncanary {canary.value}", highlight=False)
         if certificates_due(resources):
             up = command("up", self._workspace.stack)
             console.print(f"\ncertificates must be renewed within six months: run `{up}`")

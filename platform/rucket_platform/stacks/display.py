@@ -40,6 +40,8 @@ _KINDS = {
     "rucket:platform:Replication": "replication",
     "rucket:platform:Endpoint": "endpoint",
     "rucket:platform:Monitoring": "monitoring",
+    "rucket:platform:Canary": "canary",
+    "rucket:platform:CanaryPod": "canary",
     "rucket:platform:Bucket": "bucket",
     "rucket:platform:User": "user",
     "rucket:platform:UserKeys": "access keys of",

@@ -19,6 +19,8 @@ from rucket_platform.provider.hosts.host_node import host_plan
 from rucket_platform.provider.regions.certificate_authority import needs_renewal
 from rucket_platform.provider.regions.certificates import CertificatesKind
 from rucket_platform.provider.regions.helm_release import release_plan
+from rucket_platform.provider.services.canary import CanaryKind
+from rucket_platform.provider.services.canary_pod import CanaryPodKind
 from rucket_platform.provider.services.endpoint import (
     EndpointKind,
     LoadBalancers,
@@ -114,6 +116,19 @@ def check_endpoints(
         )
         for outputs in found
     )
+
+
+def check_canary(resources: Iterable[Mapping[str, Any]]) -> NodeStatus | None:
+    """Check whether the canary is running. Returns None if the stack has none."""
+    for resource in resources:
+        for kind in (CanaryKind(), CanaryPodKind()):
+            if resource["type"] == kind.token:
+                try:
+                    found = kind.read(resource["id"], resource["outputs"], resource["outputs"])
+                except SubstrateError:
+                    return NodeStatus.UNREACHABLE
+                return NodeStatus(found.state["status"]) if found else NodeStatus.ABSENT
+    return None
 
 
 def check_monitoring(

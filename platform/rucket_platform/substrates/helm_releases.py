@@ -207,6 +207,19 @@ class HelmReleases:
             volumes.report_erasure()
 
 
+def render_template(plan: ReleasePlan, template: str) -> str:
+    """Return the objects of one template of the chart, without contacting Kubernetes.
+
+    Raises:
+        SubstrateError: The chart has rejected the values.
+    """
+    command = ("template", plan.name, str(CHART), "--show-only", template, "-f", "-")
+    result = _helm(plan, *command, values=plan.values, timeout_s=_STATUS_TIMEOUT_S)
+    if result.returncode != 0:
+        raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
+    return result.stdout
+
+
 def volume_policy(values: Mapping[str, Any] | None) -> str | None:
     """Return what the chart values do with the volumes on deletion: `Retain`, `Delete` or None."""
     policy: str | None = ((values or {}).get("persistence") or {}).get("whenDeleted")

@@ -56,6 +56,7 @@ class MonitoringPlan:
         host: The host to run on, or None for this machine.
         deletes_data: Whether removing Prometheus also deletes the recorded metrics.
         alertmanagers: The URLs that Prometheus sends every alert to.
+        canary_port: The port of the canary on the same machine, if there is one.
     """
 
     directory: Path
@@ -68,11 +69,12 @@ class MonitoringPlan:
     host: Host | None = None
     deletes_data: bool = False
     alertmanagers: tuple[str, ...] = ()
+    canary_port: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class MonitoringProgram:
-    """The configuration of either Prometheus or Grafana.
+    """The configuration of Prometheus, Grafana or the canary.
 
     Attributes:
         health: The URL of the readiness check.
@@ -175,6 +177,10 @@ def _prometheus_files(plan: MonitoringPlan) -> dict[str, str]:
         }
         for target in plan.scraped
     ]
+    jobs: list[object] = [{"job_name": "rucket", "static_configs": targets}]
+    if plan.canary_port is not None:
+        canary = {"targets": [f"{MONITORING_ADDRESS}:{plan.canary_port}"]}
+        jobs.append({"job_name": "rucket-canary", "static_configs": [canary]})
     settings = {
         "global": {
             "scrape_interval": _INTERVAL,
@@ -184,7 +190,7 @@ def _prometheus_files(plan: MonitoringPlan) -> dict[str, str]:
         },
         "alerting": {"alertmanagers": [_alertmanager(url) for url in plan.alertmanagers]},
         "rule_files": ["alerts.yaml"],
-        "scrape_configs": [{"job_name": "rucket", "static_configs": targets}],
+        "scrape_configs": jobs,
     }
     rules = (_SHARED / "alerts.yaml").read_text(encoding="utf-8")
     return {

@@ -39,8 +39,8 @@ _HEALTH_TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Process:
-    """A Prometheus or Grafana process.
+class MonitoringProcess:
+    """A process of Prometheus, Grafana or the canary.
 
     Attributes:
         command: The command to run. Empty if the program is not installed.
@@ -52,6 +52,7 @@ class _Process:
 
     @property
     def digest(self) -> str:
+        """The digest of the command and its configuration."""
         program = self.program
         return digest(
             json.dumps(
@@ -61,6 +62,7 @@ class _Process:
 
     @property
     def process(self) -> DetachedProcess:
+        """The handle of the process."""
         name = self.program.name.capitalize()
         return DetachedProcess(name, self.files, self.program.arguments)
 
@@ -83,6 +85,7 @@ class _Process:
             return False
 
     def is_ready(self) -> bool:
+        """Whether the readiness check passes."""
         try:
             response = httpx.get(
                 self.program.health,
@@ -94,7 +97,23 @@ class _Process:
             return False
         return response.is_success
 
-    def restart(self, timeout_s: float) -> None:
+    def ensure(self, timeout_s: float) -> None:
+        """Start or restart the process unless it is running as planned."""
+        self.files.prepare()
+        with self.files.locked():
+            if self.status() is not NodeStatus.RUNNING:
+                self._restart(timeout_s)
+
+    def stop(self) -> None:
+        """Stop the process, and remove its record."""
+        if not self.files.directory.exists():  # The process may have outlived it.
+            self.process.stop(timeout_s=_STOP_TIMEOUT_S)
+            return
+        with self.files.locked():
+            self.process.stop(timeout_s=_STOP_TIMEOUT_S)
+            self.files.record.unlink(missing_ok=True)
+
+    def _restart(self, timeout_s: float) -> None:
         self.process.stop(timeout_s=_STOP_TIMEOUT_S)
         for name, text in self.program.config_files.items():
             path = self.files.directory / name
@@ -132,10 +151,7 @@ class MonitoringProcesses:
                     "prometheus` on macOS, or download the binary from "
                     "https://prometheus.io/download and put it on PATH."
                 )
-            program.files.prepare()
-            with program.files.locked():
-                if program.status() is not NodeStatus.RUNNING:
-                    program.restart(plan.start_timeout_s)
+            program.ensure(plan.start_timeout_s)
         return self.observe(plan)
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
@@ -146,17 +162,12 @@ class MonitoringProcesses:
     def remove(self, plan: MonitoringPlan) -> None:
         """Stop Prometheus and Grafana. Metrics are kept unless `plan.deletes_data` is set."""
         for service in _processes(plan):
-            if not service.files.directory.exists():  # The process may have outlived it.
-                service.process.stop(timeout_s=_STOP_TIMEOUT_S)
-                continue
-            with service.files.locked():
-                service.process.stop(timeout_s=_STOP_TIMEOUT_S)
-                service.files.record.unlink(missing_ok=True)
+            service.stop()
         if plan.deletes_data:
             shutil.rmtree(plan.directory, ignore_errors=True)
 
 
-def _installed(plan: MonitoringPlan) -> list[_Process]:
+def _installed(plan: MonitoringPlan) -> list[MonitoringProcess]:
     """Return Prometheus, followed by Grafana if it is installed."""
     prometheus_process, grafana_process = _processes(plan)
     return (
@@ -164,10 +175,10 @@ def _installed(plan: MonitoringPlan) -> list[_Process]:
     )
 
 
-def _processes(plan: MonitoringPlan) -> tuple[_Process, _Process]:
+def _processes(plan: MonitoringPlan) -> tuple[MonitoringProcess, MonitoringProcess]:
     files = NodeFiles(plan.directory / "prometheus", "prometheus")
     found = shutil.which("prometheus")
-    prometheus_process = _Process(
+    prometheus_process = MonitoringProcess(
         prometheus(plan, files.directory, files.directory / "data"),
         files,
         () if found is None else (found,),
@@ -175,7 +186,7 @@ def _processes(plan: MonitoringPlan) -> tuple[_Process, _Process]:
     files = NodeFiles(plan.directory / "grafana", "grafana")
     command, home = _grafana_command()
     data = files.directory / "data"
-    return prometheus_process, _Process(
+    return prometheus_process, MonitoringProcess(
         grafana(plan, files.directory, data, DASHBOARDS, home), files, command
     )
 

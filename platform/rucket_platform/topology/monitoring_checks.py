@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rucket_platform.errors import TopologyError
+from rucket_platform.topology.canary import BUCKET, user_name
 from rucket_platform.topology.model import (
     Monitoring,
 )
@@ -25,16 +26,19 @@ def check_monitoring(topology: Topology) -> None:
     monitoring = topology.monitoring
     if monitoring is None:
         return
+    if monitoring.canary:
+        _check_canary(topology)
     if topology.has_pods and not topology.hosts:
-        if monitoring != Monitoring():
+        if monitoring != Monitoring(canary=monitoring.canary):
             raise TopologyError(
                 "monitoring",
-                "this field accepts no options in Kubernetes, because the Prometheus operator "
-                "manages monitoring. Use `monitoring: {}`",
+                "this field accepts no options in Kubernetes except `canary`, because the "
+                "Prometheus operator manages monitoring. Use `monitoring: {}`",
             )
         return
     check_port(monitoring.port, "monitoring.port")
     check_port(monitoring.grafana_port, "monitoring.grafana_port")
+    check_port(monitoring.canary_port, "monitoring.canary_port")
     if not _DURATION.fullmatch(monitoring.retention):
         raise TopologyError(
             "monitoring.retention",
@@ -51,6 +55,31 @@ def check_monitoring(topology: Topology) -> None:
             "monitoring.host",
             f"the host {monitoring.host!r} is not declared. Add it to `hosts`.",
         )
+    node_hosts = {node.host for region in topology.regions for node in region.nodes}
+    if monitoring.canary and monitoring.host not in node_hosts:
+        raise TopologyError(
+            "monitoring.host",
+            f"the host {monitoring.host!r} has no node, so it lacks the release that contains the "
+            "canary. Choose a host with a node, or remove `monitoring.canary`.",
+        )
+
+
+def _check_canary(topology: Topology) -> None:
+    users = {user_name(region.name).lower() for region in topology.regions}
+    for position, region in enumerate(topology.regions):
+        path = f"regions[{position}]"
+        taken = [("buckets", one.name) for one in region.buckets if one.name == BUCKET]
+        taken += [("users", one.name) for one in region.users if one.name.lower() in users]
+        for key, name in taken:
+            raise TopologyError(
+                f"{path}.{key}", f"`monitoring.canary` uses the name {name!r}. Choose another name."
+            )
+        if region.kubernetes is not None and region.kubernetes.endpoint is None:
+            raise TopologyError(
+                f"{path}.kubernetes.endpoint",
+                "this field is missing. Set it to a URL at which this machine can reach the "
+                "region, so that `up` can create the canary's bucket and user",
+            )
 
 
 def _check_alertmanager(url: str, path: str) -> None:

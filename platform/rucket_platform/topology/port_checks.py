@@ -67,7 +67,10 @@ def _check_machine_ports(topology: Topology, nodes: list[tuple[str, Node, bool]]
 
 
 def _reserve_monitoring_ports(monitoring: Monitoring, used: dict[int, str]) -> None:
-    for key, port in (("port", monitoring.port), ("grafana_port", monitoring.grafana_port)):
+    ports = {"port": monitoring.port, "grafana_port": monitoring.grafana_port}
+    if monitoring.canary:
+        ports["canary_port"] = monitoring.canary_port
+    for key, port in ports.items():
         if port in used:
             raise TopologyError(f"monitoring.{key}", f"port {port} is already used by {used[port]}")
         used[port] = f"monitoring.{key}"

@@ -1,11 +1,12 @@
 """The canary's configuration, which is also the format of the file for `--config`."""
 
-from typing import Annotated
+from typing import Annotated, Self
 from urllib.parse import urlsplit
 
 import msgspec
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
+from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import TargetError
 
 _Text = Annotated[str, msgspec.Meta(min_length=1)]
@@ -28,6 +29,11 @@ class Region(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     token: str | None = None
     authority: _Text | None = None
     proxy: str | None = None
+
+    @classmethod
+    def from_connection(cls, name: str, endpoints: tuple[str, ...], given: Connection) -> Self:
+        """Return a region with the credentials, the CA and the proxy of a connection."""
+        return cls(name, endpoints, given.access_key_id, given.secret_access_key, given.s3_region, given.session_token, given.authority, given.proxy)
 
     def __post_init__(self) -> None:
         for url in map(urlsplit, self.endpoints):

@@ -54,7 +54,12 @@ class RegionProbe:
         for kind in Damage:
             metrics.findings.labels(region, kind)
             metrics.damaged.labels(region, kind).set_function(partial(self._count, kind))
-        metrics.unchecked.labels(region).set_function(self._unchecked_s)
+        metrics.unchecked.labels(region).set_function(lambda: time.monotonic() - self.checked_since_s)
+
+    @property
+    def checked_since_s(self) -> float:
+        """The monotonic time of the oldest result for an entry."""
+        return min(self._checked_s.copy().values(), default=self._started_s)
 
     def run_round(self) -> None:
         """Run each check once."""
@@ -208,9 +213,6 @@ class RegionProbe:
 
     def _count(self, kind: Damage) -> int:
         return sum(entry.damage is kind for entry in self._entries())
-
-    def _unchecked_s(self) -> float:
-        return time.monotonic() - min(self._checked_s.copy().values(), default=self._started_s)
 
 
 def record_damage(entry: Entry, store: Store, manifest: Manifest, metrics: Metrics) -> None:

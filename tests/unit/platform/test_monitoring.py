@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from docs.generators import metrics_page
+from rucket_platform.watch.metrics import Metrics
 from tests.support.markdown_text import anchors
 from tests.support.paths import REPOSITORY
 
@@ -62,6 +63,8 @@ def _known() -> dict[str, set[str]]:
             known[f"{metric.name}_sum"] = known[f"{metric.name}_count"] = own | _TARGET_LABELS
         else:
             known[metric.name] = own | _TARGET_LABELS
+    for name, collector in Metrics().registry._names_to_collectors.items():
+        known[name] = set(collector._labelnames)
     return known
 
 

@@ -630,3 +630,57 @@ groups:
       summary: Backup of region {{ $labels.region }} is overdue
       description: '{{ if eq $value 0.0 }}No backup has completed yet{{ else }}The newest complete backup is {{ $value | humanizeDuration }} old{{ end }}. The leader''s log gives the reason.'
       runbook: docs/reference/alerts.md#rucketbackupoverdue
+- name: rucket-canary
+  rules:
+  - alert: RucketCanaryDamage
+    expr: rucket_canary_damaged_objects > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: The canary found {{ $labels.kind }} objects in region {{ $labels.region }}
+      description: Acknowledged writes or deletions are affected. The canary's log names the objects.
+      runbook: docs/reference/alerts.md#rucketcanarydamage
+  - alert: RucketCanaryFailing
+    expr: |-
+      sum by (region, check) (rate(rucket_canary_checks_total{check!="integrity", result="failed"}[2m]))
+        / sum by (region, check) (rate(rucket_canary_checks_total[2m])) > 0.5
+    for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: The canary's {{ $labels.check }} check fails in region {{ $labels.region }}
+      description: '{{ $value | humanizePercentage }} of these checks failed in the last two minutes.'
+      runbook: docs/reference/alerts.md#rucketcanaryfailing
+  - alert: RucketCanaryReplicationStalled
+    expr: rucket_canary_replication_pending_seconds > 60
+    labels:
+      severity: warning
+    annotations:
+      summary: Changes from region {{ $labels.region }} do not reach region {{ $labels.destination }}
+      description: A write or a deletion has been missing for {{ $value | humanizeDuration }}.
+      runbook: docs/reference/alerts.md#rucketcanaryreplicationstalled
+  - alert: RucketCanaryNotChecking
+    expr: |-
+      max by (region) (
+        rucket_canary_unchecked_seconds > 300
+        or sum by (region, check) (rate(rucket_canary_checks_total{result!="not_checked"}[5m])) == 0
+        or sum by (region, destination) (rate(rucket_canary_replication_checks_total{result!="not_checked"}[5m])) == 0
+      )
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: The canary has no current results for region {{ $labels.region }}
+      description: At least one check has neither passed nor failed for five minutes, so damage could go unnoticed.
+      runbook: docs/reference/alerts.md#rucketcanarynotchecking
+  - alert: RucketCanaryDown
+    expr: |-
+      count without (instance, pod) (last_over_time(up{job="rucket-canary"}[1d]))
+        unless ignoring (instance, pod) up{job="rucket-canary"} == 1
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: The canary is not running
+      description: Prometheus cannot scrape the canary. If you turned it off, silence this alert for one day.
+      runbook: docs/reference/alerts.md#rucketcanarydown

@@ -21,7 +21,8 @@
 
 /etc/rucket-monitoring/      stack (the owner), prometheus/, grafana/
 /etc/rucket-front/           the same for the load balancer
-/etc/systemd/system/rucket-{prometheus,grafana,front}.service
+/etc/rucket-canary/          the same for the canary, whose manifest is in /var/lib/rucket-canary
+/etc/systemd/system/rucket-{prometheus,grafana,front,canary}.service
 ```
 """
 
@@ -38,6 +39,7 @@ UNIT = UNITS / "rucket.service"
 LOOPBACK_DROP_IN = UNITS / "rucket.service.d" / "hidden.conf"
 MONITORING = Path("/etc/rucket-monitoring")
 LOAD_BALANCER = Path("/etc/rucket-front")
+CANARY = Path("/etc/rucket-canary")
 STATES = Path("/var/lib")
 LOCK = Path("/run/lock/rucket-deployment.lock")
 MOUNT_CHECK_NAME = "check-mounts"

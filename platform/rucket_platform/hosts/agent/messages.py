@@ -308,12 +308,13 @@ class Boot(TypedDict):
 
 
 class Service(TypedDict):
-    """Prometheus, Grafana or the load balancer.
+    """Prometheus, Grafana, the load balancer or the canary.
 
     Attributes:
         programs: Candidate commands. The first that is installed runs the service.
         home: A directory that must exist for the service to count as installed.
         texts: The configuration files by relative path.
+        secret_input: The file in `texts` that only root may read. It is the standard input.
         health: The URL of the readiness check.
         digest: A hash of all other fields.
     """
@@ -323,6 +324,7 @@ class Service(TypedDict):
     home: str | None
     arguments: Sequence[str]
     texts: dict[str, str]
+    secret_input: NotRequired[str]
     port: int
     health: str
     digest: str

@@ -101,14 +101,14 @@ def mark_unapplied() -> None:
 
 
 def remove_old() -> None:
-    """Delete old releases that are not used by any symbolic link or by the load balancer."""
+    """Delete old releases that are not used by any symbolic link or by another service."""
     linked = {(layout.PROGRAMS / name).resolve() for name in _LINKS}
-    load_balancer_unit = (
-        system.read(layout.UNITS / "rucket-front.service") or ""
+    units = "".join(
+        system.read(layout.UNITS / f"rucket-{name}.service") or "" for name in ("front", "canary")
     )  # upgraded after the nodes
     newest = sorted(installed(), key=lambda path: path.stat().st_mtime, reverse=True)
     for path in newest[_RETAINED_COUNT:]:
-        if path not in linked and f"{path}/bin/" not in load_balancer_unit:
+        if path not in linked and f"{path}/bin/" not in units:
             shutil.rmtree(path, ignore_errors=True)
 
 

@@ -1,4 +1,4 @@
-"""The services that a stack runs besides its nodes: Prometheus, Grafana and the load balancer."""
+"""The auxiliary services of a stack: Prometheus, Grafana, the load balancer and the canary."""
 
 from __future__ import annotations
 
@@ -52,6 +52,11 @@ def start(request: StartServicesRequest) -> ServiceStates:
         )
     if _find_program(request["services"][0]) is None:
         missing = request["services"][0]["programs"][0][0]
+        if config_root == layout.CANARY:
+            raise Refused(
+                f"the release has no canary ({missing} does not exist). Deploy a newer release, "
+                "or remove `monitoring.canary`."
+            )
         raise Refused(
             "the running load balancer was not updated, because the release has no load "
             f"balancer ({missing} does not exist)"
@@ -94,6 +99,7 @@ def remove(request: RemoveServicesRequest) -> Empty:
         if request["delete_data"]:
             # systemd keeps the state of a dynamic user in `private`.
             shutil.rmtree(layout.STATES / "private" / f"rucket-{name}", ignore_errors=True)
+            shutil.rmtree(layout.STATES / f"rucket-{name}", ignore_errors=True)  # skips a link
             (layout.STATES / f"rucket-{name}").unlink(missing_ok=True)
     system.run("systemctl", "daemon-reload")
     if config_root.exists():
@@ -118,10 +124,13 @@ def _restart(
     directory.mkdir()
     for path, text in service["texts"].items():
         (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        system.write(directory / path, text, 0o644)
+        system.write(directory / path, text, 0o600 if path == service.get("secret_input") else 0o644)
     lines = _service_lines(
         service, program, f"rucket-{service['name']}", is_load_balancer=is_load_balancer
     )
+    if "secret_input" in service:
+        # systemd opens the file before it drops its privileges.
+        lines += f"StandardInput=file:{directory / service['secret_input']}\n"
     text = _UNIT.format(title=service["name"].capitalize(), stack=request["stack"], lines=lines)
     timeout_s = request["timeout_s"]
     if is_load_balancer:
@@ -141,7 +150,7 @@ def _replace_unit(service: Service, text: str, timeout_s: float, *, has_standby:
         raise Refused(
             f"port {port} is in use on the host. Stop the program that uses it, or choose "
             "another port"
-            if name == "front"
+            if name in ("front", "canary")
             else (
                 f"port {port} is in use on the host. If the {name} package started a service, "
                 f"run: systemctl disable --now {name}"
@@ -171,6 +180,13 @@ def _service_lines(
     lines = f"ExecStart={quote_command([*program, *service['arguments']])}\n"
     if is_load_balancer and layout.ENGINE is not None:
         options = f"{_LOW_PORTS_IN_CONTAINER} --env={_SHARES_PORT}"
+        return lines + containers.container_lines(layout.ENGINE, unit, options)
+    if service["name"] == "canary" and layout.ENGINE is not None:
+        # The state directory belongs to root, who has no capabilities in the container. The empty
+        # list of volumes hides the node's data.
+        state = layout.STATES / unit
+        options = f" --user=0 --volume={state}:{state}"
+        lines += f"StateDirectory={unit}\nEnvironment={containers.VOLUMES_VARIABLE}=/dev/null\n"
         return lines + containers.container_lines(layout.ENGINE, unit, options)
     user = f"rucket-{service['name']}"
     lines += f"DynamicUser=yes\nUser={user}\nStateDirectory={user}\n"

@@ -22,12 +22,13 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
     """Manages the monitoring services. Each element of `scraped` is `S3_REGION/NODE=URL`."""
 
     token = "rucket:platform:Monitoring"
-    compared = ("port", "grafana_port", "retention", "scraped", "data", "alertmanagers")
+    compared = ("port", "grafana_port", "retention", "scraped", "data", "alertmanagers", "canary_port")
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", "directory", *compared, "start_timeout_s"), True),
         "host": False,
         "owner": False,
         "alertmanagers": False,
+        "canary_port": False,
     }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
@@ -70,6 +71,7 @@ def monitoring_plan(values: Mapping[str, Any]) -> MonitoringPlan:
         host=host_of(values["host"]) if values.get("host") else None,
         deletes_data=values["data"] == DataRemoval.DELETE,
         alertmanagers=tuple(values.get("alertmanagers") or ()),
+        canary_port=values.get("canary_port"),
     )
 
 

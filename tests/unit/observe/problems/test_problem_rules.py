@@ -128,7 +128,8 @@ def _states(watch: ProblemMonitor, after_s: float, *values: tuple[str, float]) -
 
 
 def test_every_alert_is_evaluated_or_has_a_reason_why_it_needs_prometheus() -> None:
-    assert sorted([*_RULES, NODE_DOWN, *NEEDS_PROMETHEUS]) == sorted(_ALERTS)
+    of_servers = [name for name in _ALERTS if not name.startswith("RucketCanary")]
+    assert sorted([*_RULES, NODE_DOWN, *NEEDS_PROMETHEUS]) == sorted(of_servers)
     assert RUNBOOKS.keys() == {*_RULES, NODE_DOWN}
     assert {f"Rucket{name}" for name in _CASES} == _RULES.keys()
 

@@ -8,6 +8,14 @@ outputs: .venv/installed ## Print endpoints and credentials as one JSON object (
 credentials: .venv/installed ## Print a region's AWS_… variables, for eval "$(make -s credentials REGION=eu)"
 	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER))
 
+.PHONY: secrets
+secrets: .venv/installed ## Save the master keys and all other secrets that a restore needs: make secrets OUTPUT=FILE
+	@$(RUCKETCTL) secrets --stack $(STACK) --output "$(or $(OUTPUT),$(error Set OUTPUT to the file to create))"
+
+.PHONY: backup
+backup: .venv/installed ## Run the scheduled backups now, and wait for them (REGION=eu selects one)
+	@$(RUCKETCTL) backup --stack $(STACK) $(if $(REGION),--region $(REGION))
+
 .PHONY: env
 env: .venv/installed ## Print the environment for plain pulumi commands, for eval "$(make -s env)"
 	@$(RUCKETCTL) env --stack $(STACK)

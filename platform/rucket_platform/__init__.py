@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 __all__ = [
+    "Backup",
     "Bucket",
     "Copies",
     "Credentials",
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from rucket_platform.components.deployment import Deployment
     from rucket_platform.components.host_address import HostAddress
     from rucket_platform.settings_file.stack_models import (
+        Backup,
         Bucket,
         Copies,
         Credentials,

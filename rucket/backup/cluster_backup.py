@@ -31,6 +31,7 @@ from rucket.model.errors import (
     StorageFullError,
     UnknownFormatError,
 )
+from rucket.net.clients.failover_peer import FailoverPeer
 from rucket.net.clients.http_client import HttpClient
 from rucket.net.clients.http_peer import PooledPeer
 from rucket.ports.index import Table
@@ -129,8 +130,10 @@ def open_target(
     credentials = SigningCredentials(
         settings.access_key, settings.secret_key.get_secret_value(), settings.region
     )
+    urls, tls = (settings.url, *settings.fallback_urls), settings.tls()
+    clients = [HttpClient(url, settings.timeout_s, tls, clock=clock) for url in urls]
     peer = S3Peer(
-        PooledPeer(HttpClient(settings.url, settings.timeout_s, settings.tls(), clock=clock)),
+        FailoverPeer([PooledPeer(client) for client in clients]),
         credentials,
         tasks,
         clock,

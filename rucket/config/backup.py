@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
-from rucket.config.endpoints import check_ca_pem, tls_for
+from rucket.config.endpoints import check_ca_pem, check_connection, tls_for
 from rucket.config.replication import check_url
 from rucket.config.section import Section
 from rucket.net.clients.client_tls import create_client_context
@@ -60,6 +60,8 @@ class BackupSettings(Section):
         region: region used to sign requests to the remote store.
         ca_file: CA certificates (PEM) that verify the remote store, instead of the system's CAs.
         ca_pem: the text of those certificates, as an alternative to `ca_file`.
+        fallback_urls: URLs of other nodes of the remote store. After a failed request, Rucket
+            continues with the next URL.
         timeout_s: timeout for connecting to the remote store and for each response.
     """
 
@@ -74,14 +76,14 @@ class BackupSettings(Section):
     region: str = Field(default="us-east-1", pattern=r"^[a-zA-Z0-9-]{1,64}$")
     ca_file: Path | None = None
     ca_pem: Annotated[str, AfterValidator(check_ca_pem)] = ""
+    fallback_urls: tuple[Annotated[str, AfterValidator(check_url)], ...] = ()
     timeout_s: float = Field(default=60.0, gt=0, le=3600)
 
     @model_validator(mode="after")
     def _check_store(self) -> Self:
         if _PRINTABLE.fullmatch(self.secret_key.get_secret_value()) is None:
             raise ValueError("secret_key must consist of ASCII characters without whitespace")
-        if self.ca_pem and self.ca_file is not None:
-            raise ValueError("ca_pem cannot be combined with ca_file")
+        check_connection((self.url, *self.fallback_urls), self.ca_pem, self.ca_file)
         problem = self.missing_setting_message(self.target)
         if problem:
             raise ValueError(problem)

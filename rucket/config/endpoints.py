@@ -56,6 +56,14 @@ def check_ca_pem(text: str) -> str:
     return pem
 
 
+def check_connection(urls: tuple[str, ...], ca_pem: str, ca_file: Path | None) -> None:
+    """Checks that one TLS configuration applies to all URLs of a remote store."""
+    if ca_pem and ca_file is not None:
+        raise ValueError("ca_pem cannot be combined with ca_file")
+    if len({url.partition(":")[0] for url in urls}) > 1:
+        raise ValueError("url and fallback_urls must all use http, or all use https")
+
+
 def tls_for(url: str, ca_file: Path | None, setting: str) -> ssl.SSLContext | None:
     """Returns the TLS context for verifying the server at `url`, or None for plain HTTP.
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
-from rucket.config.endpoints import check_ca_pem, read_server_url, tls_for
+from rucket.config.endpoints import check_ca_pem, check_connection, read_server_url, tls_for
 from rucket.config.section import Section
 from rucket.net.clients.client_tls import create_client_context
 from rucket.net.clients.metadata_addresses import is_metadata_address
@@ -99,10 +99,7 @@ class ReplicationTargetSettings(Section):
 
     @model_validator(mode="after")
     def _check_connection(self) -> Self:
-        if self.ca_pem and self.ca_file is not None:
-            raise ValueError("ca_pem cannot be combined with ca_file")
-        if len({url.partition(":")[0] for url in (self.url, *self.fallback_urls)}) > 1:
-            raise ValueError("url and fallback_urls must all use http, or all use https")
+        check_connection((self.url, *self.fallback_urls), self.ca_pem, self.ca_file)
         return self
 
     def tls(self) -> ssl.SSLContext | None:

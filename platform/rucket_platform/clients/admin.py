@@ -349,6 +349,10 @@ class AdminClient:
         """Remove the record of a lost device from the responding node."""
         self._request("DELETE", f"/devices/{number}")
 
+    def jobs(self) -> dict[str, Any]:
+        """Return the background jobs of all `nodes`, and the jobs that are `paused`."""
+        return self._request("GET", "/jobs")
+
     def start_job(self, name: str) -> None:
         """Run a background job on all nodes now, instead of at its next scheduled time."""
         self._request("POST", f"/jobs/{name}/start")

@@ -6,8 +6,6 @@ replication targets, the buckets, the keys in the destinations, and the rules in
 
 from __future__ import annotations
 
-import base64
-import hashlib
 import json
 from dataclasses import replace
 from functools import partial
@@ -16,8 +14,13 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 
 from rucket_platform.components.host_address import merged_tables, with_addresses
+from rucket_platform.components.pod_secrets import with_secret_setting
 from rucket_platform.provider.contents.routing_resources import BucketRouting, CopyKey, CopySecret
-from rucket_platform.settings_file.replication_section import REPLICATION, target_settings
+from rucket_platform.settings_file.replication_section import (
+    REPLICATION,
+    address_settings,
+    target_settings,
+)
 from rucket_platform.topology.copies import copy_links, routing_of
 
 if TYPE_CHECKING:
@@ -50,10 +53,10 @@ class BucketLinks:
         if not targets:
             return region
         section = {**region.settings.get(REPLICATION, {}), "targets": targets}
-        if (pods := region.kubernetes) is not None:
-            del section["targets"]
-            values = _with_secret_targets(pods.values, region.name, targets)
-            region = replace(region, kubernetes=replace(pods, values=values))
+        if region.kubernetes is not None:
+            known = pulumi.Output.from_input(section.pop("targets"))
+            text = known.apply(partial(json.dumps, sort_keys=True))
+            region = with_secret_setting(region, REPLICATION, "targets", text)
         return replace(region, settings={**region.settings, REPLICATION: section})
 
     def create(self, regions: Mapping[str, Region]) -> list[pulumi.Resource]:
@@ -100,16 +103,24 @@ class BucketLinks:
         )
 
     def _target(self, link: CopyLink) -> pulumi.Input[dict[str, Any]]:
-        nodes = self._topology.region_named(link.destination).nodes
-        hosts = [node.host for node in nodes]
-        parts: list[pulumi.Input[Mapping[str, Any]]] = [
-            with_addresses(self._topology, self._addresses, hosts, partial(target_settings, link)),
+        return merged_tables(
+            target_settings(link),
+            self.address(link.source, link.destination),
             {"secret_key": self._secrets[link].secret_access_key},
-        ]
+        )
+
+    def address(self, source: str, destination: str) -> dict[str, Any]:
+        """Return the settings with which the nodes of one region connect to another region."""
+        nodes = self._topology.region_named(destination).nodes
+        hosts = [node.host for node in nodes]
+        build = partial(address_settings, source, destination)
+        settings = with_addresses(self._topology, self._addresses, hosts, build)
+        if isinstance(settings, pulumi.Output):
+            # Only the values depend on the addresses of new hosts.
+            settings = {key: settings[key] for key in build(self._topology)}
         if nodes and self._certificates is not None:
-            authority = self._certificates.authority
-            parts.append(authority.apply(lambda pem: {"ca_pem": pem} if pem else {}))
-        return merged_tables(*parts)
+            settings["ca_pem"] = self._certificates.authority.apply(lambda pem: pem or "")
+        return settings
 
 
 def _connection(outputs: Mapping[str, Any]) -> dict[str, Any]:
@@ -117,28 +128,3 @@ def _connection(outputs: Mapping[str, Any]) -> dict[str, Any]:
     keys = ("s3_region", "access_key_id", "secret_access_key", "authority")
     fields = {key: outputs[key] for key in keys if key in outputs}
     return {"endpoint": endpoint, "other_endpoints": others, **fields}
-
-
-def _with_secret_targets(
-    values: Mapping[str, Any], region: str, targets: list[Any]
-) -> dict[str, Any]:
-    """Return chart values that pass the targets in a Secret, because a ConfigMap is readable."""
-    name = f"{region}-replication-targets"
-    text = pulumi.Output.from_input(targets).apply(
-        lambda known: json.dumps(known, sort_keys=True).encode()
-    )
-    # The provider encrypts every chart value whose key is `secret` in the state.
-    data = {"secret": text.apply(lambda known: base64.b64encode(known).decode())}
-    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}
-    variable = {
-        "name": "RUCKET__REPLICATION__TARGETS",
-        "valueFrom": {"secretKeyRef": {"name": name, "key": "secret"}},
-    }
-    # A new digest restarts the pods, which read the variable only when they start.
-    digest = text.apply(lambda known: hashlib.sha256(known).hexdigest())
-    return {
-        **values,
-        "extraObjects": [*(values.get("extraObjects") or ()), secret],
-        "extraEnv": [*(values.get("extraEnv") or ()), variable],
-        "podAnnotations": {**(values.get("podAnnotations") or {}), "checksum/targets": digest},
-    }

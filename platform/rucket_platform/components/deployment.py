@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pulumi
 
+from rucket_platform.components.backups import with_backup_settings
 from rucket_platform.components.bucket_links import BucketLinks
 from rucket_platform.components.encryption import DeliveredKeys
 from rucket_platform.components.host_address import (
@@ -48,6 +49,7 @@ from rucket_platform.provider.resources import (
 )
 from rucket_platform.provider.schema.component_schema import DEPLOYMENT_TYPE
 from rucket_platform.settings_file.proxy_networks import proxy_settings, receives_client_addresses
+from rucket_platform.topology.backups import destinations_first, with_backups
 from rucket_platform.topology.canary import with_canary
 from rucket_platform.topology.copies import with_copies
 from rucket_platform.topology.encryption import regions_without_keys
@@ -104,8 +106,8 @@ class Deployment(pulumi.ComponentResource):
         super().__init__(DEPLOYMENT_TYPE, name, None, opts)
         self._owner = owner
         self._name = name
-        self._args = args = replace(args, topology=with_copies(with_canary(args.topology)))
-        topology = args.topology
+        topology = with_copies(with_canary(with_backups(args.topology)))
+        self._args = replace(args, topology=topology)
         layouts = region_layouts(name, topology, args.directory, args.addresses)
         self._layouts = layouts
         self._check = ChangeCheck(
@@ -150,6 +152,8 @@ class Deployment(pulumi.ComponentResource):
         outputs: dict[str, Any] = {"regions": self.regions}
         if declared.replicate:
             outputs["replicates"] = True
+        if declared.encryption or any(region.backup for region in declared.regions):
+            outputs["needs_saved_secrets"] = True
         if self.monitoring is not None:
             outputs["monitoring"] = self.monitoring
         if self.endpoint is not None:
@@ -169,8 +173,8 @@ class Deployment(pulumi.ComponentResource):
         self._keys = self._create_master_keys(after_check)
         shared = create_shared_secrets(hosts, after_check) if topology.replicate else None
         regions: dict[str, Region] = {}
-        for region in topology.regions:
-            args = self._region_args(region, shared)
+        for region in destinations_first(topology):
+            args = self._region_args(with_backup_settings(region, self._links, regions), shared)
             if region.kubernetes is None:
                 host_args = HostRegionArgs(**args, hosts=hosts, check=check)
                 regions[region.name] = HostRegion(region.name, host_args, self._child_options())
@@ -183,7 +187,7 @@ class Deployment(pulumi.ComponentResource):
                 )
         self._guarded += [one for region in regions.values() for one in region.guarded]
         self._guarded += self._links.create(regions)
-        return {name: region.outputs for name, region in regions.items()}
+        return {one.name: regions[one.name].outputs for one in topology.regions}
 
     def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
         """Create regions that run locally or in Kubernetes."""
@@ -191,8 +195,8 @@ class Deployment(pulumi.ComponentResource):
         self._keys = self._create_master_keys(self._child_options())
         shared = self._create_replication() if topology.replicate else None
         regions: dict[str, Region] = {}
-        for region in topology.regions:
-            args = self._region_args(region, shared)
+        for region in destinations_first(topology):
+            args = self._region_args(with_backup_settings(region, self._links, regions), shared)
             if region.kubernetes is None:
                 regions[region.name] = Region(
                     region.name, RegionArgs(**args), self._child_options()
@@ -204,7 +208,7 @@ class Deployment(pulumi.ComponentResource):
                 )
         self._guarded += [one for region in regions.values() for one in region.guarded]
         self._guarded += self._links.create(regions)
-        return {name: region.outputs for name, region in regions.items()}
+        return {one.name: regions[one.name].outputs for one in topology.regions}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
         declared = self._args.topology

@@ -305,11 +305,12 @@ class Region(pulumi.ComponentResource):
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
+            is_retained = bucket.is_retained or self._is_declared_elsewhere(bucket)
             resource = self.buckets[bucket.name] = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,
-                opts=_retained(opts) if self._is_declared_elsewhere(bucket) else opts,
+                opts=_retained(opts) if is_retained else opts,
                 settings=settings,
             )
             self.guarded.append(resource)

@@ -25,6 +25,8 @@ _STACK_COMMANDS = {
     "outputs": "print endpoints and credentials as JSON",
     "credentials": "print the environment variables for S3 clients",
     "env": "print the environment variables for plain `pulumi`",
+    "secrets": "save the master keys and all other secrets that a restore needs",
+    "backup": "run the scheduled backups now, and wait for them",
     "rollback": "roll back an upgrade that has not been finalized",
     "finish": "finalize an upgrade, which rules out a rollback",
     "reboot": "reboot the hosts one at a time",

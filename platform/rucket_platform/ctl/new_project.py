@@ -21,6 +21,7 @@ _TEMPLATES = {
     "single": "one server on this machine, with a bucket and a user",
     "cluster": "three nodes on this machine",
     "regions": "two replicating clusters of three nodes on this machine",
+    "production": "three regions with TLS, encryption, copies, backups and monitoring",
     "buckets": "one server with fully configured buckets",
     "containers": "one server in a container",
     "hosts": "two replicating regions on six hosts, over SSH",

@@ -138,10 +138,11 @@ CHANGES = (
             *_field_paths(
                 "monitoring", "port", "grafana_port", "retention", "host", "alertmanagers"
             ),
+            *_field_paths("monitoring", "canary", "canary_port"),
         ),
         _IN_PLACE,
-        "This change restarts the affected service (the load balancer or Prometheus). If "
-        "Prometheus moves to another host, its existing metrics are not copied.",
+        "This change restarts the affected service (the load balancer, Prometheus or the canary). "
+        "If Prometheus moves to another host, its existing metrics are not copied.",
     ),
     Change(
         _field_paths(
@@ -236,6 +237,15 @@ CHANGES = (
         _ROLLING,
         "The nodes restart one at a time and keep all earlier master keys. You cannot lower "
         "`key_version`, and you can remove `encryption` only if you supply the keys yourself.",
+    ),
+    Change(
+        _field_paths(
+            f"{_REGION}.backup",
+            *("region", "url", "bucket", "prefix", "s3_region", "authority", "interval", "keep"),
+            *("credentials.access_key_id", "credentials.secret_access_key"),
+        ),
+        _ROLLING,
+        "The region's nodes restart one at a time. The backups at the previous target remain.",
     ),
     Change(
         (f"{_NODE}.cluster_port", *_field_paths("hosts[]", "address", "private_address", "port")),

@@ -16,21 +16,20 @@ REPLICATION = "replication"
 _POD_CA_FILE = "/tls/ca.crt"
 
 
-def target_settings(link: CopyLink, topology: Topology) -> dict[str, Any]:
-    """Return a link's target, without the secret key and the deployment's CA."""
-    source, destination = map(topology.region_named, (link.source, link.destination))
+def target_settings(link: CopyLink) -> dict[str, Any]:
+    """Return a link's target, without its address and its secret key."""
+    return {"name": link.target, "access_key": link.access_key_id, "keep_encryption": True}
+
+
+def address_settings(source_name: str, destination_name: str, topology: Topology) -> dict[str, Any]:
+    """Return how one region reaches another region's S3 API, without the deployment's CA."""
+    source, destination = map(topology.region_named, (source_name, destination_name))
     if destination.kubernetes is None:
         url, *others = _node_urls(destination, topology)
         address: dict[str, Any] = {"url": url, **({"fallback_urls": others} if others else {})}
     else:
         address = _service_address(destination.name, destination.kubernetes, source.kubernetes)
-    return {
-        "name": link.target,
-        "region": destination.s3_region,
-        "access_key": link.access_key_id,
-        "keep_encryption": True,
-        **address,
-    }
+    return {"region": destination.s3_region, **address}
 
 
 def _node_urls(region: Region, topology: Topology) -> list[str]:

@@ -13,12 +13,14 @@ from pydantic import ValidationError
 
 from rucket_platform.errors import TopologyError, UnreadableFile
 from rucket_platform.settings_file import stack_models as declared
+from rucket_platform.settings_file.backup_section import read_backup
 from rucket_platform.settings_file.bucket_routing import read_routing
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
 from rucket_platform.settings_file.policy_document import read_policy, read_trust_policy
 from rucket_platform.settings_file.stack_errors import topology_error
 from rucket_platform.settings_file.text_file import read_text, with_unix_lines
 from rucket_platform.topology import (
+    Backup,
     Bucket,
     Copies,
     Credentials,
@@ -211,7 +213,15 @@ def _region(region: declared.Region, path: str, shared: Settings, substrate: str
             _role(role, f"{path}.roles[{position}]") for position, role in enumerate(region.roles)
         ),
         oidc_providers=tuple(map(_oidc_provider, region.oidc_providers)),
+        backup=_backup(region, f"{path}.backup"),
     )
+
+
+def _backup(region: declared.Region, path: str) -> Backup | None:
+    if region.backup is None:
+        return None
+    authority = _pem(region.backup.authority, f"{path}.authority")
+    return read_backup(region.backup, region.name, authority, path)
 
 
 def _pods(region: declared.Region, path: str, substrate: str) -> Pods | None:

@@ -148,12 +148,12 @@ class Host(Section):
 
 
 class Credentials(Section):
-    """The root credentials of a region."""
+    """An access key, for a region's root user or for a backup bucket."""
 
     access_key_id: Secret
-    """The root user's access key ID."""
+    """The access key ID."""
     secret_access_key: Secret = Field(repr=False)
-    """The root user's secret access key."""
+    """The secret access key."""
 
 
 class Notification(Section):
@@ -360,6 +360,32 @@ class Kubernetes(Section):
     """Additional values for the Helm chart."""
 
 
+class Backup(Section):
+    """Scheduled backups. Set either `region`, or `url`, `bucket` and `credentials`."""
+
+    region: Text | None = None
+    """Another region of this stack, in which `up` creates the bucket and a restricted user. A stack
+    with `replicate` must use `url` instead."""
+    url: Text | None = None
+    """The S3 endpoint of a store outside this stack."""
+    bucket: Text | None = None
+    """The bucket. With `url`, it must exist. With `region`, the default is `rucket-backup-` and the
+    name of the backed-up region."""
+    prefix: Text | None = None
+    """The folder in the bucket. The default is the name of the backed-up region."""
+    s3_region: Text | None = None
+    """The region name of the outside bucket. The default is `us-east-1`."""
+    credentials: Credentials | None = None
+    """A key that may list the outside bucket, and get, put and delete its objects."""
+    authority: Secret | None = None
+    """The CA certificate that verifies `url`, as PEM text or the path of a PEM file. By default,
+    the system's CAs are used."""
+    interval: Text = "24h"
+    """The time between backups."""
+    keep: Integer = 7
+    """The number of backups to retain."""
+
+
 class Region(Section):
     """A single server or a cluster, with its buckets and users."""
 
@@ -377,6 +403,8 @@ class Region(Section):
     """Sections of `rucket.toml` for this region. They override the stack's settings key by key."""
     credentials: Credentials | None = None
     """The root credentials. By default, they are generated."""
+    backup: Backup | None = None
+    """Back up the region on a schedule."""
     buckets: Sequence[Bucket] = ()
     """The buckets to create."""
     users: Sequence[User] = ()

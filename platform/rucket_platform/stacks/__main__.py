@@ -7,7 +7,8 @@ import json
 import os
 import shlex
 import sys
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from rich.console import Console
 
@@ -29,8 +30,11 @@ from rucket_platform.provider.regions.node import NodeKind
 from rucket_platform.provider.services.endpoint import LoadBalancers
 from rucket_platform.provider.services.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine
+from rucket_platform.stacks.backups import back_up
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
+from rucket_platform.stacks.recovery_secrets import collect_secrets, save_reminder, save_secrets
+from rucket_platform.stacks.region_admin import admin_of
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
 from rucket_platform.stacks.replication_shutdown import (
     require_remaining_region,
@@ -62,6 +66,7 @@ from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.terminal_text import unescaped
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.progress import Progress
+from rucket_platform.topology.backups import BACKUP
 
 if TYPE_CHECKING:
     from rucket_platform.stacks.outputs import DeploymentOutputs
@@ -103,6 +108,46 @@ class Commands:
             for line in join_hints(query_regions(deployment.regions), stack):
                 _print("\n" + line)
         self._report_pending_upgrades(deployment)
+        if deployment.needs_saved_secrets and (
+            reminder := save_reminder(self._workspace, lambda: self._secrets(deployment))
+        ):
+            _print("\n" + reminder)
+        return 0
+
+    def secrets(self, file: Path) -> int:
+        """Save everything that a restore needs besides the backup."""
+        save_secrets(self._workspace, self._secrets(read_outputs(self._engine.outputs())), file)
+        _print(
+            f"The secrets of stack {self._workspace.stack} are in {file}. The file gives full "
+            "access to the data, so store it safely, apart from the nodes and the backups."
+        )
+        return 0
+
+    def _secrets(self, deployment: DeploymentOutputs) -> dict[str, Any]:
+        return collect_secrets(self._workspace.stack, deployment, self._engine.resources())
+
+    def backup(self, region_name: str | None) -> int:
+        """Run the scheduled backup of one region, or of all regions that have one."""
+        deployment = read_outputs(self._engine.outputs())
+        saved, regions = self._secrets(deployment)["regions"], deployment.regions
+        selected = regions if region_name is None else [find_region(regions, region_name)]
+        scheduled = [one for one in selected if BACKUP in saved[one.name]["settings"]]
+        if not scheduled:
+            raise StackError(
+                f"no backup is declared for {', '.join(one.name for one in selected)}. Add "
+                f"`backup` to a region, and run `{command('up', self._workspace.stack)}`."
+            )
+        failures = []
+        for region in scheduled:
+            try:
+                with self._progress.step(f"backing up {region.name}", typical_duration="minutes"):
+                    back_up(admin_of(region), region.name)
+            except PlatformError as error:
+                failures.append(str(error))
+            else:
+                _print(f"region {region.name} is backed up")
+        if failures:
+            raise StackError("\n".join(failures))
         return 0
 
     def preview(self) -> int:
@@ -290,6 +335,10 @@ def main(arguments: list[str] | None = None) -> int:
             return commands.outputs(show_secrets=options.show_secrets)
         if options.command == "credentials":
             return commands.credentials(options.region, options.user)
+        if options.command == "secrets":
+            return commands.secrets(options.output.expanduser())
+        if options.command == "backup":
+            return commands.backup(options.region)
         run = getattr(commands, options.command)
         return int(run())
     except (PlatformError, OSError) as error:
@@ -317,6 +366,8 @@ def _parser() -> argparse.ArgumentParser:
         "outputs": "print endpoints and credentials as JSON",
         "env": "print the environment variables for running plain pulumi in the project",
         "credentials": "print the environment variables for S3 clients",
+        "secrets": "save the master keys and all other secrets that a restore needs",
+        "backup": "run the scheduled backups now, and wait for them",
     }
     for name, description in descriptions.items():
         subparser = commands.add_parser(name, help=description, description=description)
@@ -336,6 +387,12 @@ def _parser() -> argparse.ArgumentParser:
                 default=os.environ.get("SHOW_SECRETS") == "1",
                 help="print secrets in plain text (same as SHOW_SECRETS=1)",
             )
+        if name == "secrets":
+            subparser.add_argument(
+                "--output", type=Path, required=True, metavar="FILE", help="the file to create"
+            )
+        if name == "backup":
+            subparser.add_argument("--region", help="default: all regions that have `backup`")
         if name == "credentials":
             subparser.add_argument(
                 "--region",

@@ -57,6 +57,7 @@ class DeploymentOutputs:
             certificate, regardless of the nodes' CA.
         replicates: Whether the regions replicate to each other.
         monitoring: The URLs of the monitoring services by name. Empty without monitoring.
+        needs_saved_secrets: Whether the stack declares encryption or backups.
     """
 
     regions: tuple[RegionOutputs, ...]
@@ -65,6 +66,7 @@ class DeploymentOutputs:
     endpoint_has_public_certificate: bool = False
     replicates: bool = False
     monitoring: Mapping[str, str] = field(default_factory=dict)
+    needs_saved_secrets: bool = False
 
     def find_user(self, region: RegionOutputs, name: str) -> UserOutputs:
         """Find a user declared in the region, or in any region if replication is enabled.
@@ -92,6 +94,7 @@ def read_outputs(outputs: Mapping[str, Any]) -> DeploymentOutputs:
         endpoint=outputs.get("endpoint"),
         preferred_region=outputs.get("preferred_region"),
         endpoint_has_public_certificate=bool(outputs.get("endpoint_has_public_certificate")),
+        needs_saved_secrets=bool(outputs.get("needs_saved_secrets")),
         replicates=bool(outputs.get("replicates")),
         monitoring={
             name: str(url) for name, url in (outputs.get("monitoring") or {}).items() if url

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.pods import Pods
 
 _FINISH: Final = ("rucket", "cluster", "finish-upgrade", *SETTINGS)
+_JOB: Final = ("rucket", "admin", "job")
 _UNSUPPORTED_OPTION_ERROR: Final = "No such option"
 
 
@@ -56,6 +57,16 @@ class PodAdmin:
         """Return the region's replication status."""
         with _as_unreachable():
             return self._pods.geo_status()
+
+    def jobs(self) -> dict[str, Any]:
+        """Return the background jobs of all `nodes`, and the jobs that are `paused`."""
+        with _as_unreachable():
+            return self._pods.request(self._pod, (*_JOB, "list", "-f", "json", *SETTINGS))
+
+    def start_job(self, name: str) -> None:
+        """Run a background job without waiting for its schedule."""
+        with _as_unreachable():
+            self._pods.execute(self._pod, (*_JOB, "start", name, *SETTINGS))
 
     def _upgrade_status(self) -> dict[str, Any]:
         with _as_unreachable():

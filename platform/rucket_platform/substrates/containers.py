@@ -18,6 +18,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 from docker.errors import APIError, ImageNotFound, NotFound
 from docker.types import LogConfig, Mount
@@ -351,8 +352,13 @@ def _network(settings: ServerSettings) -> dict[str, Any]:
 def _shares_network(settings: ServerSettings) -> bool:
     sections = settings.sections
     has_proxies = sections.get(SERVER, {}).get(PROXY_NETWORKS)
-    has_targets = sections.get(REPLICATION, {}).get("targets")
+    has_targets = sections.get(REPLICATION, {}).get("targets") or _backs_up_locally(settings)
     return bool(member_addresses(sections) or sections.get(GEO) or has_proxies or has_targets)
+
+
+def _backs_up_locally(settings: ServerSettings) -> bool:
+    host = urlsplit(str(settings.sections.get("backup", {}).get("url", ""))).hostname
+    return host in {settings.bind, "127.0.0.1", "::1", "localhost"}
 
 
 def _container_settings(settings: ServerSettings) -> ServerSettings:

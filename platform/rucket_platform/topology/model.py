@@ -189,6 +189,7 @@ class Bucket:
         force_destroy: Whether the bucket may be deleted while it contains objects.
         settings: The declared `BUCKET_SETTINGS`. The other settings are not managed.
         routing: The declared `ROUTING_SETTINGS`.
+        is_retained: Whether the bucket stays on the server when it is no longer declared.
     """
 
     name: str
@@ -196,6 +197,7 @@ class Bucket:
     settings: Mapping[str, Any] = field(default_factory=dict)
     routing: Mapping[str, Any] = field(default_factory=dict)
     copies: Copies | None = None
+    is_retained: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,6 +234,21 @@ class Pods:
 
 
 @dataclass(frozen=True, slots=True)
+class Backup:
+    """A region's scheduled backups. See `stack_models.Backup` for the fields."""
+
+    bucket: str
+    prefix: str
+    interval_s: float
+    keep: int
+    region: str | None = None
+    url: str | None = None
+    s3_region: str | None = None
+    credentials: Credentials | None = None
+    authority: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Region:
     """One region. See `stack_models.Region` for the fields.
 
@@ -251,6 +268,7 @@ class Region:
     groups: tuple[Group, ...] = ()
     roles: tuple[Role, ...] = ()
     oidc_providers: tuple[OidcProvider, ...] = ()
+    backup: Backup | None = None
 
     @property
     def has_contents(self) -> bool:

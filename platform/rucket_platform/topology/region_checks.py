@@ -142,14 +142,19 @@ def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -
         )
 
 
+def check_bucket_name(name: str, path: str) -> None:
+    """Refuse a name that S3 does not allow for a bucket."""
+    if not _BUCKET_NAME.fullmatch(name):
+        raise TopologyError(
+            path,
+            f"{name!r} is not a valid bucket name (use 3 to 63 characters from a-z, 0-9, '.' and "
+            "'-')",
+        )
+
+
 def _check_buckets(region: Region, path: str) -> None:
     for position, bucket in enumerate(region.buckets):
-        if not _BUCKET_NAME.fullmatch(bucket.name):
-            raise TopologyError(
-                f"{path}.buckets[{position}].name",
-                f"{bucket.name!r} is not a valid bucket name (use 3 to 63 characters from a-z, "
-                "0-9, '.' and '-')",
-            )
+        check_bucket_name(bucket.name, f"{path}.buckets[{position}].name")
         for field_path, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
             if name not in {user.name for user in region.users}:
                 raise TopologyError(field_path, f"the user {name!r} is not declared in this region")

@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TopologyError
+from rucket_platform.topology.backups import check_backups
 from rucket_platform.topology.copy_checks import checking_copies
 from rucket_platform.topology.database_checks import check_databases
 from rucket_platform.topology.directory_checks import check_directories
@@ -62,6 +63,7 @@ def _validate(topology: Topology) -> None:
     check_hosts(topology)
     _check_tls(topology)
     check_encryption(topology)
+    check_backups(topology)
     check_monitoring(topology)
     check_ports(topology)
     check_directories(topology)

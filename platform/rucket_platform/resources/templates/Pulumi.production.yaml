@@ -1,0 +1,1 @@
+../../../../infra/Pulumi.production.yaml

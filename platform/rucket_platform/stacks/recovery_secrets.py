@@ -1,0 +1,121 @@
+"""Collects what a restore needs besides the backup, for `rucketctl secrets`.
+
+The workspace records a digest of the last saved file, so that `up` can report an outdated file.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.components.pod_secrets import secret_setting
+from rucket_platform.errors import StackError
+from rucket_platform.invocation import command
+from rucket_platform.provider.guards.master_keys import MasterKeysKind
+from rucket_platform.provider.hosts.host_node import HostNodeKind
+from rucket_platform.provider.regions.credentials import stored_sealing_key
+from rucket_platform.provider.regions.helm_release import HelmReleaseKind
+from rucket_platform.provider.regions.node import NodeKind
+from rucket_platform.stacks.status import plaintext
+from rucket_platform.substrates.node_files import digest, write_private
+from rucket_platform.substrates.site_files import master_key_settings
+from rucket_platform.topology.backups import BACKUP
+from rucket_platform.topology.encryption import ENCRYPTION
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rucket_platform.stacks.outputs import DeploymentOutputs
+    from rucket_platform.stacks.workspace import Workspace
+
+_NODE_TYPES = (NodeKind.token, HostNodeKind.token, HelmReleaseKind.token)
+_SECTIONS = (BACKUP, ENCRYPTION, f"{ENCRYPTION}.vault")
+_SCHEDULE = ("interval_s", "keep")
+
+
+def collect_secrets(
+    stack: str, deployment: DeploymentOutputs, resources: Sequence[Mapping[str, Any]]
+) -> dict[str, Any]:
+    """Return the document that `rucketctl rehearse` reads."""
+    states = [(entry["type"], plaintext(entry.get("outputs") or {})) for entry in resources]
+    keys = next((state["keys"] for kind, state in states if kind == MasterKeysKind.token), None)
+    nodes = {state["region"]: state for kind, state in states if kind in _NODE_TYPES}
+    regions = {}
+    for region in deployment.regions:
+        settings = _restore_settings(nodes.get(region.name, {}))
+        if keys:
+            settings[ENCRYPTION] = settings.get(ENCRYPTION, {}) | master_key_settings(keys)
+        if BACKUP in settings:
+            settings[BACKUP] = _from_outside(settings[BACKUP], deployment)
+        regions[region.name] = {
+            "s3_region": region.s3_region,
+            "access_key_id": region.access_key_id,
+            "secret_access_key": region.secret_access_key,
+            "settings": settings,
+        }
+    return {"format_version": 1, "stack": stack, "regions": regions}
+
+
+def _restore_settings(node: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Select the settings that a restore needs from the state of a node or a Helm release."""
+    values = node.get("values") or {}
+    sections = node.get("sections") or values.get("settings") or {}
+    settings = {name: dict(sections[name]) for name in _SECTIONS if sections.get(name)}
+    if secret := secret_setting(values, node.get("region", ""), BACKUP, "secret_key"):
+        settings[BACKUP]["secret_key"] = secret
+    sealing_key = sections.get("auth", {}).get("sealing_key")
+    if sealing_key is None and "directory" in node:
+        sealing_key = stored_sealing_key(Path(node["directory"]).parent)
+    return settings | ({"auth": {"sealing_key": sealing_key}} if sealing_key else {})
+
+
+def _from_outside(backup: Mapping[str, Any], deployment: DeploymentOutputs) -> dict[str, Any]:
+    """Replace an address that only the nodes may reach with the address for clients."""
+    settings = {key: value for key, value in backup.items() if key not in _SCHEDULE}
+    for region in deployment.regions:
+        key_ids = {key_id for user in region.users for key_id, _ in user.access_keys}
+        if backup.get("access_key") in key_ids:
+            settings.pop("ca_file", None)
+            settings["url"], *settings["fallback_urls"] = region.endpoints
+    return settings
+
+
+def save_secrets(workspace: Workspace, document: Mapping[str, Any], file: Path) -> None:
+    """Write the document to a new file that only its owner can read.
+
+    Raises:
+        StackError: The file exists with other content.
+    """
+    text = _text(document)
+    if file.exists() and not (file.is_file() and file.read_bytes() == text.encode()):
+        raise StackError(
+            f"{file} exists, and may hold the only copy of an earlier key. Nothing was written. "
+            "Choose another file name."
+        )
+    write_private(file, text)
+    _receipt(workspace).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_private(_receipt(workspace), digest(text))
+
+
+def save_reminder(workspace: Workspace, collect: Callable[[], Mapping[str, Any]]) -> str | None:
+    """Return a request to save the secrets, unless this machine has saved the current secrets."""
+    receipt = _receipt(workspace)
+    if not receipt.exists():
+        problem = "have not been saved from this machine"
+    elif receipt.read_bytes() != digest(_text(collect())).encode():
+        problem = "have changed since you saved them"
+    else:
+        return None
+    return (
+        f"The keys for encrypted objects and backups {problem}. Run "
+        f"`{command('secrets', workspace.stack, output='FILE')}`, and store the file elsewhere."
+    )
+
+
+def _text(document: Mapping[str, Any]) -> str:
+    return json.dumps(document, indent=2, sort_keys=True) + "\n"
+
+
+def _receipt(workspace: Workspace) -> Path:
+    return workspace.state / workspace.stack / "secrets.sha256"

@@ -1,0 +1,73 @@
+import pytest
+
+from rucket.config.backup import BackupSettings
+from rucket_platform.errors import TopologyError
+from rucket_platform.settings_file.backup_section import backup_settings
+from rucket_platform.settings_file.stack_config import read_topology
+from rucket_platform.topology.backups import destinations_first, with_backups
+
+KEY = {"access_key_id": "backup", "secret_access_key": "backup-secret"}
+OUTSIDE = {"url": "https://s3.example.com", "bucket": "backups", "credentials": KEY}
+TO_US = {"region": "us"}
+
+
+def stack(eu, us=None, **fields):
+    regions = [
+        {
+            "name": name,
+            "nodes": [{"name": name, "port": port, "metrics_port": port + 1}],
+            "backup": backup,
+        }
+        for name, port, backup in (("eu", 9000, eu), ("us", 9010, us))
+    ]
+    return {"regions": regions, **fields}
+
+
+def test_the_destination_comes_first_and_gets_a_retained_bucket_and_a_restricted_user():
+    us, eu = destinations_first(with_backups(read_topology(stack(TO_US))))
+
+    assert (eu.name, eu.buckets, eu.users) == ("eu", (), ())
+    assert [(one.name, one.is_retained) for one in us.buckets] == [("rucket-backup-eu", True)]
+    assert [one["Resource"] for one in us.users[0].policy["Statement"]] == [
+        "arn:aws:s3:::rucket-backup-eu",
+        "arn:aws:s3:::rucket-backup-eu/eu/*",
+    ]
+
+
+def test_the_server_accepts_the_settings_of_an_outside_bucket():
+    backup = OUTSIDE | {"interval": "1h30m", "keep": 3, "prefix": "/a/b/", "s3_region": "far"}
+    topology = read_topology(stack(backup, replicate=True))
+
+    read = BackupSettings(
+        **backup_settings(topology.regions[0].backup), access_key="key", secret_key="secret"
+    )
+
+    assert (read.target, read.region) == ("s3://backups/a/b", "far")
+    assert (read.interval_s, read.keep) == (5400, 3)
+
+
+@pytest.mark.parametrize(
+    ("declared", "message"),
+    [
+        (stack({}), "backup.url: this field is missing"),
+        (stack({"region": "eu"}), "Choose from: us"),
+        (stack(TO_US, {"region": "eu"}), "store each other's backups"),
+        (stack(TO_US, replicate=True), "copied back"),
+        (stack(TO_US | OUTSIDE), "only to a bucket outside"),
+        (stack(TO_US | {"interval": "daily"}), "not a duration"),
+        (stack(TO_US | {"keep": 0}), "from 1 to 1000"),
+        (stack(TO_US | {"prefix": "*"}), "not a valid prefix"),
+        (stack(TO_US | {"bucket": "A"}), "not a valid bucket name"),
+        (stack(OUTSIDE | {"url": "https://me:secret@example.com"}), "without a path or a password"),
+        (stack(OUTSIDE, OUTSIDE | {"prefix": "eu"}), "region eu uses this prefix"),
+        (stack(TO_US, settings={"backup": {"keep": 2}}), "controlled by the region's `backup`"),
+        (stack(None, encryption={"key_version": 0}), "1 or more"),
+        (
+            stack(None, encryption={}, settings={"storage.encryption": {"key_file": "/keys"}}),
+            "RUCKET_IMPORT_KEYS",
+        ),
+    ],
+)
+def test_an_unsafe_declaration_is_refused(declared, message):
+    with pytest.raises(TopologyError, match=message):
+        read_topology(declared)

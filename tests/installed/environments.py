@@ -15,6 +15,7 @@ from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.pinned import cache_directory
 from rucket_platform.tools.progress import Progress
 from tests.support.paths import REPOSITORY
+from tests.support.server import free_ports
 from tests.support.terminal import Terminal
 
 PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
@@ -32,6 +33,15 @@ def install(archive: Path, directory: Path) -> Path:
     arguments = ("install", "--no-compile", "--constraint", constraints, f"{archive}[kits]")
     subprocess.run([*PIP, "--python", venv / "bin/python", *arguments], check=True)
     return venv
+
+
+def use_free_ports(stack_file):
+    text = stack_file.read_text()
+    if "replicate: true" in text:
+        text = text.replace("metrics_port:", "geo_port: 0, metrics_port:")
+    pattern = re.compile(r"(?<=port: )\d+")
+    ports = iter(free_ports(len(pattern.findall(text))))
+    stack_file.write_text(pattern.sub(lambda _: str(next(ports)), text))
 
 
 @contextmanager

@@ -1,6 +1,5 @@
 """The wheel and the source archive, each installed outside the checkout."""
 
-import re
 import shlex
 import shutil
 from pathlib import Path
@@ -8,9 +7,8 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.installed.environments import install, user_terminal
+from tests.installed.environments import install, use_free_ports, user_terminal
 from tests.release.artifacts import VERSION, artifact, verify_options
-from tests.support.server import free_ports
 
 WHEEL = f"release/rucket-{VERSION}-py3-none-any.whl"
 SOURCE_ARCHIVE = f"release/rucket-{VERSION}.tar.gz"
@@ -27,15 +25,6 @@ def differences_from_the_wheel(venv):
     with ZipFile(artifact(WHEEL)) as wheel:
         packed = {name: wheel.read(name) for name in wheel.namelist() if ".dist-info/" not in name}
     return sorted({name for name, _ in installed.items() ^ packed.items()})
-
-
-def use_free_ports(stack_file):
-    text = stack_file.read_text()
-    if "replicate: true" in text:
-        text = text.replace("metrics_port:", "geo_port: 0, metrics_port:")
-    pattern = re.compile(r"(?<=port: )\d+")
-    ports = iter(free_ports(len(pattern.findall(text))))
-    stack_file.write_text(pattern.sub(lambda _: str(next(ports)), text))
 
 
 @pytest.mark.timeout(1800)

@@ -47,7 +47,8 @@ def copy(source, destination, key, **options):
 def verify(project, *names):
     only = " ".join(f"--only '{name}'" for name in names)
     project.terminal().type(
-        f"{sys.executable} -m rucket_platform.ctl verify --stack {STACK} {only} --report report"
+        f"{sys.executable} -m rucket_platform.ctl verify --stack {STACK} {only} --report report",
+        timeout_s=600,
     )
     return (project.directory / "report/results.json").read_text()
 

@@ -3,7 +3,7 @@
 import io
 from contextlib import ExitStack, closing
 from dataclasses import asdict, replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 from botocore.exceptions import ClientError
@@ -112,7 +112,7 @@ def test_an_object_keeps_its_encryption_tags_and_locks(pair, size):
     extras = {
         "ServerSideEncryption": "AES256",
         "ObjectLockMode": "GOVERNANCE",
-        "ObjectLockRetainUntilDate": datetime.now(UTC).replace(microsecond=0) + timedelta(days=1),
+        "ObjectLockRetainUntilDate": datetime(2099, 1, 1, tzinfo=UTC),
         "ObjectLockLegalHoldStatus": "ON",
     }
     pair.eu.upload_fileobj(io.BytesIO(b"x" * size), **name, ExtraArgs={**extras, "Tagging": "a=b"})

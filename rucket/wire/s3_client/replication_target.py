@@ -125,7 +125,7 @@ class RemoteTarget:
             )
         headers = _headers_of(metadata, rule, self.context.clock.wall_ms())
         if encryption is not None and self.keeps_encryption:
-            headers["x-amz-server-side-encryption"] = SSE_S3
+            headers["x-amz-server-side-encryption"] = "AES256"
         parts = _parts_of(metadata)
         try:
             if parts:

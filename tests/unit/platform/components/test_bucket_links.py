@@ -17,7 +17,7 @@ def test_the_regions_template_has_a_global_bucket_that_the_other_region_confirms
     routing = given("regions")["BucketRouting eu/state"]
 
     assert (routing["consistency"], routing["home"]) == ("Global", "eu-central-1")
-    assert [peer["s3_region"] for peer in routing["peers"]] == ["us-east-1"]
+    assert [peer["s3_region"] for peer in routing["peers"]["value"]] == ["us-east-1"]
 
 
 def test_hosts_reach_every_node_of_the_destination_at_a_certified_address():

@@ -32,6 +32,8 @@ DECLARED = {
 }
 EXCLUDED = {
     "CreateBucket": "This operation is not a setting.",
+    "PutBucketAccelerateConfiguration": "The server accepts only the default.",
+    "PutBucketRequestPayment": "The server accepts only the default.",
     "PutBucketAbac": "Policies see tags by default, and enabling ABAC would block `tags`.",
     "PUT /_admin/v1/buckets/{name}/owner": "The root account owns all buckets of a stack.",
     "POST /_admin/v1/buckets/{name}/ignore-acls": "This is a step of a migration.",
